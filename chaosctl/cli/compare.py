@@ -5,6 +5,9 @@ This module turns the options into columns, and prints and saves the result. `se
 A *column* is one variant, with its runs for all seeds. Usually the options list all columns. With a range, such as
 `--vary workload.rate=10..200`, a `RangeSearch` instead adds a column for each value that it tries. A value *holds* if
 its runs pass all checks and thresholds.
+
+All output is rendered from the *document*, which is saved as compare.json. It has the key "range" only after the search
+of a range. That lists each tried value with the index of its column, or with None if the value was rejected as invalid.
 """
 
 import shutil
@@ -139,9 +142,9 @@ def compare(
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
-    values = _only_range(vary, has_other_columns=has_several_systems)
-    if values:
-        specs = [spec_of(experiments[0], values, number) for number in values.first_values()]
+    value_range = _only_range(vary, has_other_columns=has_several_systems)
+    if value_range:
+        specs = [spec_of(experiments[0], value_range, number) for number in value_range.first_values()]
     else:
         specs = list_columns(experiments, broken_variants, vary, commands, systems)
 
@@ -149,9 +152,10 @@ def compare(
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
     comparison = Comparison([], seed_range, runtime)
 
-    if values:
-        search = RangeSearch(values, comparison, partial(_load_value, experiments[0], values, overrides, runtime))
-        search.begin()
+    if value_range:
+        load_column = partial(_load_value, experiments[0], value_range, overrides, runtime)
+        search = RangeSearch(value_range, comparison, load_column)
+        search.begin()  # Adds the first columns to `comparison`.
         folder = _run_columns(comparison, results, dask, search.narrow)
         document = as_range_document(search, metrics)
         document["range"]["command"] = _command_for_nearest_failure(document, experiments[0], results)
@@ -405,6 +409,7 @@ def _command_for_nearest_failure(document: CompareDocument, experiment: str, res
         if value["column"] is None or document["is_interrupted"]:
             continue
         column = document["columns"][value["column"]]
+        # "why" has the first seed that gave each verdict, and "set" has the column's overrides.
         if example := column["why"].get("fail") or column["why"].get("unknown"):
             runtime = ["--simulate"] if document["runtime"] == "simulation" else []
             options = chain.from_iterable(("--set", override) for override in column["set"])

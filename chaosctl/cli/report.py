@@ -212,6 +212,7 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
 
     folders: list[Path] = []
     try:
+        # A search that passes records no run. If the folder has only searches, a plain --html writes just the index.
         if runs or junit or not has_only_searches(results):
             command = CommandRuns() if runs else read_last_command(results)
             folders = find_runs(runs, results) if runs else command.folders(results)
@@ -227,6 +228,8 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
                 for folder in folders:
                     typer.echo(str(_write_page(folder)))
     finally:  # One damaged run must not cost a CI job the overview of the others.
+        # The index always lists all results. But if the user has named runs, it writes pages only for their
+        # experiments. A run's folder is inside that of its experiment.
         only = {folder.parent.name for folder in folders} if runs else None
         if as_html and (index := write_index(results, only)):
             typer.echo(str(index))

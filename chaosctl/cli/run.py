@@ -106,10 +106,12 @@ def run(
         printer = _RunPrinter(as_json=as_json, quiet=quiet, show_all=show_all, has_several=has_several)
         if baseline and save_baseline:
             raise BadInput("--save-baseline: replaces what --baseline compares with. Remove one of the two options.")
+
+        # For each experiment, `finishers` gets a function that runs it, or that waits for it if it runs elsewhere.
         if dask:
             if simulate or slowdown or verbose:
                 raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")
-            runs = stack.enter_context(runs_on_cluster(dask, names, seed, overrides, results))
+            finishers = stack.enter_context(runs_on_cluster(dask, names, seed, overrides, results))
         else:
             plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate)
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
@@ -118,7 +120,7 @@ def run(
             run_here = partial(
                 run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
             )
-            runs = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
+            finishers = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
             if not has_several:
                 printer.longer_command = _explore_command(names[0], overrides, results)
 
@@ -128,12 +130,12 @@ def run(
             _save_baselines(names, overrides)
         # With -x, no experiment may start until those before it have ended as expected.
         if simulate and not exit_first and can_simulate_in_parallel(plans):
-            runs = stack.enter_context(parallel_simulations(plans, results))
+            finishers = stack.enter_context(parallel_simulations(plans, results))
 
         # Each experiment counts as an error until it has a result, so that the reports of an interrupted command cannot
         # be all green.
         command.errors = dict.fromkeys(names, NO_RESULT)
-        pending = zip(names, runs, strict=True)
+        pending = zip(names, finishers, strict=True)
         exit_code = _finish_runs(pending, baselines, command, printer, results, exit_first=exit_first)
         printer.summarize(len(names))
     raise typer.Exit(exit_code)
@@ -173,8 +175,8 @@ def _finish_runs(
         try:
             if baselines and not result.interrupted:
                 codes.append(_compare_with_baseline(result.folder, baselines[name], results))
-            command.errors.pop(name, None)
-        finally:
+            command.errors.pop(name, None)  # Removes NO_RESULT, now that the comparison has ended too.
+        finally:  # The run is shown even if its comparison is interrupted.
             printer.show(name, result.folder)
     return ExitCode.worst(codes)
 
@@ -242,6 +244,7 @@ class _RunPrinter:
                 print_comparison(run.baseline)
             console.line(blank_lines)
 
+        # Count the run for `summarize`. An interrupted run is no surprise, unless it had already failed.
         has_failed = run.verdict is not None and run.verdict.verdict == "fail"
         is_unfinished = run.recording.is_interrupted and not has_failed
         if is_expected:

@@ -1,6 +1,9 @@
 """The keys that every `[[faults]]` table has, and what loading a file asks of a fault.
 
 What a fault does, and how reports describe it, is in the subclass `Fault` of the package `faults`.
+
+Faults usually start at the times in the file. A `stepwise` run instead applies one fault at a time, as a *step*, and
+then waits until the system has recovered.
 """
 
 import re
@@ -217,6 +220,7 @@ class FaultTable(TableModel):
             yield Contradiction("target", '"each" needs `every`, the time from one node to the next, and no `when`.')
         if self.is_instant and self.duration:
             yield Contradiction("duration", f"has no effect, because the fault {self.kind} takes no time. Remove it.")
+        # A failover lasts as long as it takes. Any other wait for leaders only prolongs the fault's `duration`.
         if self.awaits_leaders() and not self.is_failover() and (self.when or not self.duration):
             yield Contradiction("until", "needs a `duration` to begin with, and does not go with `when`.")
 

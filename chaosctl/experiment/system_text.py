@@ -8,7 +8,11 @@ from collections.abc import Mapping, Sequence
 from chaosctl.experiment.values import toml_text
 
 _SHELL_WITH_SCRIPT = re.compile(r"(\S*/)?(ba|da|z)?sh( -\w+)* -\w*c (?P<script>.*)", re.DOTALL)
+"""Matches `sh -c SCRIPT`, also in forms such as `/bin/bash -e -lc SCRIPT`."""
+
 _BETWEEN_COMMANDS = re.compile(r"&&|[;\n]|(?<![^\s;])(?:exec|then|else|fi|do|done|wait)(?![^\s;])")
+"""Matches `&&`, `;`, a line break, or one of these shell keywords if it is a word of its own."""
+
 _NAME = re.compile(r"[A-Za-z_][\w.:-]*")
 _FILE_NAME = re.compile(r"\w[\w.-]*\.[a-z]+")
 

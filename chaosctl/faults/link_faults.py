@@ -5,6 +5,9 @@
 In a built-in pattern, the key `message` names a type of message. A user's own services exchange bytes over TCP, so
 there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset,
 half-open and status can pick such a message out of its stream (`can_hit_one_message`).
+
+The network is asked twice about such a message: first with its label as the type, and then about its bytes, whose type
+is TCP_DATA. `Effect.selects_by_label` says that an effect is meant for the first of these.
 """
 
 import sys
@@ -140,7 +143,7 @@ class LinkFault(Fault):
         return False
 
     def target_kinds(self) -> tuple[str, ...]:
-        return ("node", "service")
+        return ("node", "service")  # "service" means one of Maelstrom's, such as lin-kv.
 
     def ends_at(self) -> When | None:
         return self.until if isinstance(self.until, When) else None

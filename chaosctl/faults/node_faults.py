@@ -262,6 +262,11 @@ class Pause(NodeFault):
         return ("node", "server")
 
     def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
+        """Choose the targets, and with `head_start` also isolate them for the whole `duration`.
+
+        `is_cut` reads `occurrence.targets` only once the effect is active. The base class has filled them in by then.
+        """
+
         def is_cut(source: str, dest: str, _message_type: str) -> bool:
             is_between_nodes = source in control.nodes and dest in control.nodes
             return is_between_nodes and (source in occurrence.targets) != (dest in occurrence.targets)
@@ -273,6 +278,8 @@ class Pause(NodeFault):
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
             nodes.pause(node, occurrence)
+        # With a `duration` of 3 s and a `head_start` of 1 s, the nodes resume after 2 s. The schedule ends the
+        # isolation after 3 s, and calls `undo` again, which then does nothing.
         if self.head_start:
             nodes.control.call_at(nodes.control.now_ns() + to_ns(self.paused_s), lambda: self.undo(occurrence, nodes))
 
@@ -539,6 +546,8 @@ class Operator(NodeFault):
         for node in occurrence.targets:
             if node not in control.live():
                 continue
+            # The node of a pattern just gets a message. A service has an `administrator`, which runs the action and
+            # calls `end_at` when that is over.
             if control.administrator is None:
                 occurrence.affected.add(node)
                 control.send_control(node, messages.Operator(command=self.command, arguments=self.arguments))

@@ -291,7 +291,7 @@ class Schedule:
         why_no_target = fault.choose_target(occurrence, self._control)
         if why_no_target is not None:
             occurrence.planned.missed_start = MissedStart(why_no_target)
-            occurrence.due_ns = None
+            occurrence.due_ns = None  # If it starts later, `_schedule_end` must not take that for a late timer.
             if occurrence not in self._without_target:
                 self._without_target.append(occurrence)
             return
@@ -305,7 +305,7 @@ class Schedule:
             self._without_target.remove(occurrence)
             why_no_target = occurrence.planned.missed_start.why
             occurrence.planned.missed_start = MissedStart(f"{why_no_target} while it was due")
-            self._schedule_followers(occurrence.planned)
+            self._schedule_faults_after(occurrence.planned)
 
     # Applying and ending occurrences.
 
@@ -313,7 +313,7 @@ class Schedule:
         """Log an occurrence, apply it, and schedule its end."""
         planned = occurrence.planned
         fault = planned.fault
-        if occurrence.number == UNNUMBERED:
+        if occurrence.number == UNNUMBERED:  # One that was left to a node got its number when it was armed.
             occurrence.number = next(self._occurrence_numbers)
         self._log(planned, occurrence.number, "applied", occurrence)
         self._active[occurrence.number] = occurrence
@@ -353,7 +353,8 @@ class Schedule:
                 occurrence.until.point.arm_to_report(self._control)
         now_ns = self._control.now_ns()
         end_ns = occurrence.end_time_ns(now_ns)
-        if end_ns is not None and occurrence.planned.has_timer and occurrence.planned.hold is None:
+        is_ended_by_driver = not occurrence.planned.has_timer or occurrence.planned.hold is not None  # See `end_hold`.
+        if end_ns is not None and not is_ended_by_driver:
             # A fault that is to end with the workload must not count as cut short only because its timer was late.
             lateness_ns = 0 if occurrence.due_ns is None else now_ns - occurrence.due_ns
             occurrence.planned_end_ns = end_ns - lateness_ns
@@ -364,7 +365,7 @@ class Schedule:
         if not occurrence.has_ended:
             self._undo(occurrence)
             if not self._has_load_ended:
-                self._schedule_followers(occurrence.planned)
+                self._schedule_faults_after(occurrence.planned)
 
     def _undo(self, occurrence: ScheduledOccurrence, *, is_cut_short: bool = False) -> None:
         del self._active[occurrence.number]
@@ -383,7 +384,7 @@ class Schedule:
             why=self._seen_labels.hint(occurrence.wanted_label),
         )
 
-    def _schedule_followers(self, ended: PlannedFault) -> None:
+    def _schedule_faults_after(self, ended: PlannedFault) -> None:
         """Schedule the faults that come `after` this one, if its last repetition has ended."""
         will_repeat = ended.fault.every is not None and (ended.windows or self._waits_for_target(ended))
         if not ended.occurrence_count or ended.active_count or will_repeat:
@@ -425,6 +426,8 @@ class Schedule:
             self._arm_to_act(planned, point, node)
         planned.windows.clear()
         planned.missed_start = MissedStart("its point was never reached", "Change its `when`")
+        # A pattern counts its passes of a point from time 0, so a fault that is armed later may have missed its pass.
+        # The file calls of a service count from the arming instead.
         if (planned.fault.at or planned.fault.after) and not planned.fault.file_point:
             planned.missed_start = MissedStart(
                 f"pass number {point.nth} of its point did not come after the fault was due. Passes count from time 0",

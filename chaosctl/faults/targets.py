@@ -51,7 +51,8 @@ def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) ->
     resolved.append([node for node in control.nodes if node not in named])
 
     unnamed_regions = [region for region in control.client_regions if region not in named]
-    _side_of_other_clients(groups, resolved, control).extend(unnamed_regions)
+    side = _side_of_other_clients(groups, resolved, control)
+    side.extend(unnamed_regions)  # This changes one of the lists in `resolved`.
     return [group for group in resolved if group]
 
 
@@ -101,6 +102,8 @@ def resolve_both_ends(source: Target, dest: Target, control: Control) -> tuple[f
     other_senders = resolve_ends(source, control, taken=free_receivers)
     if other_senders:
         return other_senders, free_receivers
+
+    # Each end needs nodes of the other, so they overlap. That still leaves a link, unless both are the same one node.
     has_link = len(senders | free_receivers) > 1
     return senders, (free_receivers if has_link else frozenset())
 

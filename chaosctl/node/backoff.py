@@ -32,7 +32,7 @@ class Backoff:
         self._role = role
         self._option = option
         self._factor: int = min(2**earlier_waits, role.max_backoff_factor)
-        self._remaining = 0.0  # How many seconds of the current wait are left.
+        self._remaining = 0.0  # How many seconds of the current wait are left. 0 if no wait is under way.
 
     def next_wait(self) -> float:
         """Return for how many seconds to wait for the answer to this try."""
@@ -67,14 +67,15 @@ class Backoff:
         try:
             return await self._role.rpc(dest, body, timer, answer)
         except RpcError as error:
-            has_waited = error.timer is timer
+            has_waited = error.timer is timer  # An error from the other node may name a timer too, but not this one.
             self._remaining = 0.0 if has_waited else timer.seconds
             raise
 
     def is_due(self, elapsed: float) -> bool:
         """Return whether to send again now, for a role that looks at all its unanswered messages at intervals.
 
-        `elapsed` is that interval in seconds, and the first call comes after the first try.
+        `elapsed` is that interval in seconds, and the first call comes after the first try. With calls every 50 ms and
+        waits of 50 ms, 100 ms and 200 ms, the first, third and seventh call return True.
         """
         if not self._remaining:
             self._remaining = self.next_wait()

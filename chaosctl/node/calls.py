@@ -4,7 +4,8 @@ Each role gets its own `RoleCalls`. These are built on one `Incarnation`, the st
 until its next crash.
 
 Before and after it sends a message, a call passes a *point*, such as `voter.send.vote:pre`. That is a named place at
-which a fault can crash or stall the node (`points.py`).
+which a fault can crash or stall the node (`points.py`). `points.reach` counts the pass, and acts if a fault waits
+there. `send` and `reply` call its two halves, `count` and `act`, which saves a coroutine at almost every pass.
 
 `reply` also watches for a common bug: an answer that leaves before the disk has the request's changes.
 """
@@ -98,6 +99,7 @@ class RoleCalls:
 
     async def sleep(self, seconds: float) -> None:
         await self._node.host.scheduler.sleep(self._node.clock.true_seconds(seconds))
+        # What the task sends from now on is recorded as caused by this timer.
         causes.follow_timer(next(self._node.timer_numbers))
 
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
@@ -131,6 +133,7 @@ class RoleCalls:
         with self.timeout(timer.seconds):
             node.transmit(node.encoder.encode_request(dest, body, msg_id))
             return await node.rpcs.wait(msg_id, answer)
+        # We get here only if the timeout has cancelled the block.
         causes.follow_timer(next(node.timer_numbers))
         raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timer.seconds:g} s", timer=timer)
 

@@ -35,10 +35,14 @@ from chaosctl.support.errors import ChaosctlError
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, to_ns
 
+# How much the page shows: of a text, of a table, of a log, and of a node's variables.
 MAX_CHARS = 40
 MAX_ROWS = 6
 MAX_LOG_ENTRIES = 14
 MAX_ITEMS = 12
+
+SPARE_TIMERS = 12
+"""How many ended timers an observer may always keep, so that a node with few timers does not clean up at each one."""
 
 
 class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -145,19 +149,19 @@ class NodeObserver:
         self._node = node
         self._host = host
         self._has_failed = False
-        # Most steps write nothing, so `_stored` caches the item of each shape, by role and variable. An item is built
-        # again when memory or disk differ from the copies in `_contents`, or when the locked rows or the committed
-        # indexes have changed.
+        # Most steps write nothing, so `_kept_items` caches the item of each shape, by role and variable. An item is
+        # built again when memory or disk differ from the copies in `_contents`, or when the locked rows or the
+        # committed indexes have changed.
         self._contents: tuple[Mapping[str, bytes], Mapping[str, bytes]] = {}, {}
-        self._stored: dict[tuple[str, str], _KeptItem] = {}
-        self._starts_ns: dict[Timer, int] = {}
-        self._deadlines: dict[str, RunningTimeout] = {}
+        self._kept_items: dict[tuple[str, str], _KeptItem] = {}
+        self._timer_starts_ns: dict[Timer, int] = {}
+        self._deadlines: dict[str, RunningTimeout] = {}  # The countdowns that name a deadline, as last seen.
 
     def saw_timer(self, timer: Timer) -> None:
         """Note when a timer starts, and from time to time forget the timers that have ended."""
-        if len(self._starts_ns) > 2 * len(self._host.scheduler.timers) + MAX_ITEMS:  # Most have ended.
-            self._starts_ns = {each: self._starts_ns[each] for each in self._host.scheduler.timers}
-        self._starts_ns[timer] = self._host.now_ns()
+        if len(self._timer_starts_ns) > 2 * len(self._host.scheduler.timers) + SPARE_TIMERS:  # Most have ended.
+            self._timer_starts_ns = {each: self._timer_starts_ns[each] for each in self._host.scheduler.timers}
+        self._timer_starts_ns[timer] = self._host.now_ns()
 
     def look(self) -> None:
         """Record what the node holds now, if that has changed."""
@@ -186,7 +190,7 @@ class NodeObserver:
         memory = disk if is_down else self._node.incarnation.store.memory
         if (memory, disk) != self._contents:
             self._contents = (dict(memory), dict(disk))
-            self._stored = {}
+            self._kept_items = {}
 
         for role_name, role in self._node.roles.items():
             assert isinstance(role.database, EmbeddedDatabase), "no server is simulated"
@@ -194,12 +198,12 @@ class NodeObserver:
             for name, value in role.variables().items():
                 if isinstance(value, StoredShape):
                     committed = value.committed if isinstance(value, Log) else ()
-                    kept = self._stored.get((role_name, name))
+                    kept = self._kept_items.get((role_name, name))
                     if kept is None or kept.locked != locked or kept.committed != committed:
                         label = printable(name, MAX_CHARS)
                         item = _stored_item(label, value, rows_of(role_name, memory), rows_of(role_name, disk), locked)
                         kept = _KeptItem(item, locked, copy(committed))
-                        self._stored[role_name, name] = kept
+                        self._kept_items[role_name, name] = kept
                     items.append(kept.item)
                 elif isinstance(value, Countdown):
                     countdowns[printable(name, MAX_CHARS)] = value
@@ -218,12 +222,13 @@ class NodeObserver:
         waits = []
         for timer in self._host.scheduler.timers:
             if methods := _methods_of(timer):
-                waits.append(_PatternWait(methods, self._starts_ns[timer], timer.seconds))
+                waits.append(_PatternWait(methods, self._timer_starts_ns[timer], timer.seconds))
 
         for name, countdown in countdowns.items():
             if isinstance(countdown.until, int | float):
                 end_ns = now_ns + to_ns(countdown.until - self._node.incarnation.clock.now())
                 # A deadline does not tell when it was set. So its countdown starts when we see that it has moved.
+                # `end_ns` comes from floating-point seconds, so a tiny difference is not a move.
                 if name not in self._deadlines or abs(self._deadlines[name].end_ns - end_ns) > NS_PER_MS:
                     self._deadlines[name] = RunningTimeout(name, now_ns, end_ns)
                 yield self._deadlines[name]

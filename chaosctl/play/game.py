@@ -139,7 +139,7 @@ class PlayerFault(NamedTuple):
 
     name: str
     words: str
-    """What it does while it lasts, such as "n2 is down"."""
+    """What it does while it lasts, such as "n2 is down". It is empty if the fault `is_instant`."""
     table: TomlTable
     state: Literal["down", "paused", "slow", ""] = ""
     nodes: frozenset[str] = frozenset()
@@ -158,7 +158,7 @@ class PlayerFault(NamedTuple):
 
 
 class Move(NamedTuple):
-    """Starts a fault, ends others, or both. Each move has a millisecond of its own."""
+    """Starts a fault, ends others, or adds to the script. Each move has a millisecond of its own."""
 
     time_ns: int
     start: PlayerFault | None
@@ -271,6 +271,7 @@ class Game:
         move = self._move_for(msgspec.structs.replace(command, nodes=nodes), earlier, now_ns, rows)
         faults = [move.start.table] if move.start else []
         script = list(move.script) if move.script else None
+        # We load a file with only this move, to learn whether the loader accepts it.
         try:
             self.plan_until(move.time_ns + NS_PER_S, MoveTables(faults, script))
         except BadInput as error:
@@ -289,8 +290,8 @@ class Game:
                     raise MoveRefused("The load is off already.")
                 return Move(time_ns, None, script=self._load_as_script(earlier, time_ns, rows))
             case "send":
-                step = self._operation_step(command, time_ns)
-                return Move(time_ns, None, script=(*self._load_as_script(earlier, time_ns, rows), step))
+                entry = self._script_entry_for(command, time_ns)
+                return Move(time_ns, None, script=(*self._load_as_script(earlier, time_ns, rows), entry))
             case "drop":
                 fault = _drop(command.value, now_ns, rows.messages)
             case "drop-next":
@@ -328,10 +329,10 @@ class Game:
             return ()
         recording = Recording(self.info, [row for row in rows.operations if row.time < time_ns])
         script = script_of(self.plan, recording, time_ns / NS_PER_S)
-        return tuple(_step(to_ns(step.at or 0), step.node, step.f, step.value) for step in script)
+        return tuple(_script_entry(to_ns(entry.at or 0), entry.node, entry.f, entry.value) for entry in script)
 
-    def _operation_step(self, command: PlayerCommand, time_ns: int) -> TomlTable:
-        """Return the step of the script that sends an operation. Raises MoveRefused."""
+    def _script_entry_for(self, command: PlayerCommand, time_ns: int) -> TomlTable:
+        """Return the entry of the script that sends an operation. Raises MoveRefused."""
         examples = [each for each in self._examples if each.f == command.name]
         if not examples:
             raise MoveRefused("First choose an operation.")
@@ -349,7 +350,7 @@ class Game:
             self.plan.workload.scripted(command.name, command.value)
         except ValueError as error:
             raise MoveRefused(as_sentence(str(error))) from error
-        return _step(time_ns, node, command.name, command.value)
+        return _script_entry(time_ns, node, command.name, command.value)
 
     def next_examples(self, history: Sequence[Operation], now_ns: int) -> dict[str, Any]:
         """Return the value that the page suggests for each type of operation, in the form that a script takes.
@@ -384,6 +385,7 @@ class Game:
         if nodes:
             message["from"] = nodes[0]
             words = f"the next {name} of {nodes[0]} will be lost"
+        # The message that starts the loss is also the only one that it hits.
         table = {"kind": "loss", "when": message, "match": message | {"count": 1}}
         return PlayerFault(f"drop-{safe_name(message['message'])}", "", table, armed_words=words, is_instant=True)
 
@@ -430,6 +432,8 @@ class Game:
             amount = duration_text(round(SLOW_S * self.plan.subject.timeouts.factor, 3))
             table = {"kind": "delay", "target": target, "amount": amount}
             return PlayerFault(name, f"{subject} slow by {amount}", table, "slow", frozenset(nodes))
+
+        # Only "crash" and "arm" are left.
         if affected := [node for node in nodes if node in _nodes_in("down", armed)]:
             raise MoveRefused(f"A crash of {name_nodes(affected)} is armed already.")
         table = {"kind": "crash", "target": target}
@@ -517,12 +521,15 @@ class Game:
                 continue
             start_ns = move.time_ns
             end_ns = ends_ns.get(fault.name)
-            known_until_ns = end_ns or until_ns
-            # The `duration` of an armed fault counts from its step, and only the rows tell when that step came.
-            if fault.is_armed and known_until_ns:
-                start_ns = times_of("applied", rows, known_until_ns - 1).get(fault.name, 0)
-                if not start_ns:
+            # The `duration` of an armed fault counts from its step, and only the rows tell when that step came. A crash
+            # that is armed at 1 s, strikes at 1.5 s and is ended at 2 s gets `at = "1s"` and `duration = "500ms"`.
+            deadline_ns = end_ns or until_ns  # None if the step may still come.
+            if fault.is_armed and deadline_ns:
+                struck_ns = times_of("applied", rows, deadline_ns - 1).get(fault.name)
+                if not struck_ns:
                     continue
+                start_ns = struck_ns
+            # Only a fault of `_drop` has its own `at`, because it must start before its message was sent.
             table = {"name": fault.name, **fault.table, "at": fault.table.get("at") or time_text(move.time_ns)}
             if end_ns is not None:
                 table["duration"] = time_text(end_ns - start_ns)
@@ -712,12 +719,13 @@ def _examples_of(workload: Workload) -> list[Invocation]:
     return [each for each in drawn if each]
 
 
-def _step(time_ns: int, node: str, f: str, value: Any) -> TomlTable:
+def _script_entry(time_ns: int, node: str, f: str, value: Any) -> TomlTable:
+    """Return a table for `workload.script`. An operation of the load keeps its exact time, down to the nanosecond."""
     at = f"{time_ns}ns" if time_ns % NS_PER_MS else time_text(time_ns)
-    step: TomlTable = {"at": at, "node": node, "f": f}
+    entry: TomlTable = {"at": at, "node": node, "f": f}
     if value is not None:
-        step["value"] = value
-    return step
+        entry["value"] = value
+    return entry
 
 
 def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> PlayerFault:
@@ -727,7 +735,8 @@ def _drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) -> Playe
     sender and receiver, and by its position among the like messages that were sent at the same instant.
     """
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
-    if len(rows) != 1 or rows[0].time <= 0:  # A second row means that it has arrived, or is lost.
+    # A second row means that the message has arrived, or is lost. And no fault can start before time 0.
+    if len(rows) != 1 or rows[0].time <= 0:
         raise MoveRefused("This message is not under way. Rewind to drop it.")
     [sent] = rows
     alike = [

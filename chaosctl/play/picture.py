@@ -116,6 +116,14 @@ class Period(NamedTuple):
     end_ns: int
 
 
+class TimelineLine(NamedTuple):
+    """One fact, or several with the same text. `kind` is the `Fact.kind`, such as "event" or "fault"."""
+
+    time_ns: int
+    text: str
+    kind: str
+
+
 class Picture(msgspec.Struct):
     """All that the page shows of a run."""
 
@@ -125,8 +133,7 @@ class Picture(msgspec.Struct):
     flights: list[Flight]
     outcomes: list[EndedOperation]
     periods: list[Period]
-    timeline: list[tuple[int, str, str]]
-    """The time, the text and the kind of the latest facts."""
+    timeline: list[TimelineLine]
     alarm: str
     """A sentence if several nodes believe that they lead, and otherwise empty."""
 
@@ -179,8 +186,10 @@ class Painter:
         `sent_ns` has the times at which the player has sent operations.
         """
         self._follow_events(rows, now_ns, min(sent_ns, default=None))
+        # Pretend that the run ends 1 ns from now. Whatever still lasts then has an `end_ns` greater than `now_ns`.
         info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
         since_ns = now_ns - span_ns
+        # An operation that ended within the span may have begun one timeout earlier.
         operations = rows_between(rows.operations, since_ns - round(info.timeout * NS_PER_S), now_ns)
         recording = Recording(info, operations, self._fact_events, rows_between(rows.faults, 0, now_ns))
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
@@ -213,7 +222,7 @@ class Painter:
         info = self._info
         now_ns = self._now_ns
         current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
-        doubts_ns = self._doubts_ns(now_ns)
+        doubts_ns = self._update_doubts(now_ns)
         down = nodes_down_at(recording, now_ns)
         special_roles = [role for role, hosts in info.placement.items() if len(hosts) < len(info.nodes)]
         for name in info.nodes:
@@ -293,14 +302,14 @@ class Painter:
             if not rows.faults or row.time < rows.faults[0].time:
                 self._usual_events.add(row.event)
             follows_operation = first_sent_ns is not None and row.time >= first_sent_ns
-            self._follow(row, is_followed=follows_operation or row.event not in self._usual_events)
+            self._follow(row, is_of_interest=follows_operation or row.event not in self._usual_events)
         self._events = rows.events
         self._event_count = end
         self._now_ns = now_ns
 
     def _start_over(self) -> None:
         self._event_count = self._now_ns = 0
-        self._outages_ns = -1
+        self._outages_ns = -1  # The time for which `_outage_facts` was computed. -1 matches no time.
         self._usual_events: set[str] = set()  # The names of the events before the first fault.
         self._fact_events: list[EventRow] = []  # The input of `facts_about_nodes`.
         self._key_steps: deque[_KeyStep] = deque(maxlen=MAX_LINES)
@@ -310,13 +319,13 @@ class Painter:
         self._filled_columns: set[str] = set()
         # The text of each column, by node and transaction. The transaction is "" for cells about the node itself.
         self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)
-        self._shown_transaction: dict[str, str] = {}
+        self._shown_transaction: dict[str, str] = {}  # By node: the transaction whose cells it shows.
 
-    def _follow(self, row: EventRow, *, is_followed: bool) -> None:
+    def _follow(self, row: EventRow, *, is_of_interest: bool) -> None:
         """Update the node's cells, the timeline and the open transactions with the next event.
 
-        Most events are too frequent for the timeline. `is_followed` says that this event is of interest anyway: either
-        the player has begun to send operations, or no event of its type occurred before the first fault.
+        Most events are too frequent for the timeline. `is_of_interest` makes an exception: either the player has begun
+        to send operations, or no event of this type occurred before the first fault.
         """
         if row.node not in self._info.nodes:
             return
@@ -335,7 +344,7 @@ class Painter:
         is_always_shown = row.event in self._info.vocabulary.key_events and not transaction_or_task
         if row.role == RUNNER or (row.event in self._fact_event_names and not transaction_or_task):
             self._fact_events.append(row)
-        elif row.event in self._captions and (is_followed or is_always_shown):
+        elif row.event in self._captions and (is_of_interest or is_always_shown):
             self._add_key_step(row, words_for(row.event, row.fields, self._captions[row.event]))
         if transaction_or_task and self._shows_doubt:
             self._of_open_transactions.append(row)
@@ -357,7 +366,7 @@ class Painter:
                 return
         self._key_steps.append(_KeyStep(row.time, (row.node,), words))
 
-    def _doubts_ns(self, now_ns: int) -> dict[str, int]:
+    def _update_doubts(self, now_ns: int) -> dict[str, int]:
         """Return for how long each node has been in doubt, for the nodes at which that time is unusually long.
 
         The cells of such a node then show its oldest transaction in doubt. This also forgets the events of all
@@ -371,7 +380,7 @@ class Painter:
         self._of_open_transactions = [row for row in self._of_open_transactions if row.fields.get("gid") in open_gids]
 
         doubts_ns = {}
-        for prepare in sorted(prepares, key=_time_of, reverse=True):
+        for prepare in sorted(prepares, key=_time_of, reverse=True):  # The oldest of each node comes last, and stays.
             if now_ns - prepare.time > USUAL_DOUBT_NS * self._factor:
                 doubts_ns[prepare.node] = now_ns - prepare.time
                 self._shown_transaction[prepare.node] = transaction_of(prepare.gid)
@@ -399,6 +408,7 @@ class Painter:
         nearby = rows_between(rows.messages, now_ns - reach_ns, now_ns + reach_ns)
         arrivals_ns = {row.id: row.time for row in nearby if row.status == "delivered"}
         sent = [row for row in nearby if row.status == "sent" and row.src != row.dest]
+        # The nearest come first, because the picture keeps only MAX_FLIGHTS.
         for row in sorted(sent, key=lambda row: abs(row.time - now_ns)):
             source = row.src if row.src in self._info.nodes else ""
             dest = row.dest if row.dest in self._info.nodes else ""
@@ -426,8 +436,8 @@ def _form_of(message: MessageRow) -> bytes:
     return message.type.encode() + bytes(message.body).translate(None, b"0123456789")
 
 
-def _folded_lines(facts: list[Fact]) -> list[tuple[int, str, str]]:
-    """Return the lines of the timeline, each as time, text and kind.
+def _folded_lines(facts: list[Fact]) -> list[TimelineLine]:
+    """Return the lines of the timeline.
 
     Facts with the same text share one line, which ends in "(3 times)", for example. A fact that is no plain event, such
     as a move or an answer to the player, ends this folding, so that later repeats get a new line.
@@ -442,10 +452,10 @@ def _folded_lines(facts: list[Fact]) -> list[tuple[int, str, str]]:
             groups.append(open_groups[fact.text])
         open_groups[fact.text].append(fact)
 
-    lines: list[tuple[int, str, str]] = []
+    lines = []
     for first, *repeats in groups:
         text = f"{first.text} ({len(repeats) + 1} times)" if repeats else first.text
-        lines.append((max(0, first.time_ns), printable(text), first.kind))
+        lines.append(TimelineLine(max(0, first.time_ns), printable(text), first.kind))
     return lines
 
 

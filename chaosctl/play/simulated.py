@@ -7,7 +7,8 @@ which is the verdict if the player finished now, takes just one more simulation.
 
 The main thread simulates, because only there can the watchdog stop a pattern that loops for ever. It stays a few
 seconds ahead of the time that the page shows. The web server's threads advance that time and make the moves. Each move
-replaces the list `game.moves`, and interrupts the simulation that is running.
+replaces the list `game.moves`, and interrupts the simulation that is running. The list is never changed in place, so
+`moves is game.moves` tells whether a simulation is still up to date.
 """
 
 import time
@@ -96,7 +97,9 @@ class Simulated(Engine):
         self.speed = FIRST_SPEED
         self.now_ns = opening_ns(game.plan)
         self._shown = self._newest = GameSimulation(game, [], 0, 0)
+        """The simulation that the page shows, and the one that began last. Both start as an empty placeholder."""
         self._wanted_remedy = ""
+        """The label of the remedy whose comparison the player waits for, or "" if there is none."""
         self._sides: list[tuple[JudgedGame, Forecast]] = []
         """The two runs of the comparison: as played, and with the remedy."""
         self._status = RunStatus()
@@ -142,7 +145,7 @@ class Simulated(Engine):
             elif is_stale or not has_enough_lead:
                 latest_ns = max([now_ns, *(move.time_ns for move in moves)])
                 self._simulate(moves, now_ns, latest_ns + lead_ns)
-                next_forecast_s = 0.0
+                next_forecast_s = 0.0  # The next forecast need not wait.
             elif self._wanted_remedy:
                 self._compare(self._wanted_remedy, moves, now_ns)
                 self._wanted_remedy = ""
@@ -194,7 +197,7 @@ class Simulated(Engine):
         if cured_plan is None or not moves:  # The moves have changed since the remedy was offered.
             return
 
-        start_ns = min(now_ns, moves[0].time_ns - 1)
+        start_ns = min(now_ns, moves[0].time_ns - 1)  # The player can watch from just before the first move.
         played_plan = self.game.plan_until(end_ns, tables)
         designs = [(self.game, played_plan), (with_remedy(self.game, remedy), cured_plan)]
         sides, columns = [], []
@@ -228,7 +231,7 @@ class Simulated(Engine):
             if watch_from_ns is not None:
                 conductor.clock.call_at(watch_from_ns, holdings.begin)
             await conduct(conductor)
-            holdings.begin()
+            holdings.begin()  # Records what each node holds now, which is its final data.
             holdings.is_watching = False  # The nodes are about to be stopped.
 
         if self._is_wanted(moves):
@@ -352,6 +355,7 @@ class Simulated(Engine):
         self._status.interrupted = True
 
     def _seek(self, time_ns: float) -> None:
+        """Jump to a time. A game can only go back. A comparison is fully simulated, so it can also go forward."""
         if self.comparison:
             self.now_ns = round(max(self.comparison.start_ns, min(self.comparison.end_ns, time_ns)))
         else:
@@ -359,11 +363,12 @@ class Simulated(Engine):
             self.forecast = None
 
     def _go_to(self, time_ns: int) -> None:
+        """Go forward to this time, but no further than the simulation has come."""
         last_ns = self.comparison.end_ns if self.comparison else self._shown.reached_ns - 1
         self.now_ns = max(self.now_ns, min(time_ns, last_ns))
 
     def _next_row_ns(self) -> int:
-        """Return when the next message is sent or arrives, or the next event or fault happens."""
+        """Return when the next message is sent or arrives, or the next event or fault happens, at most 1 s ahead."""
         times_ns = [self.now_ns + NS_PER_S]
         for rows in self.view().rows:
             position = bisect_right(rows, self.now_ns, key=attrgetter("time"))

@@ -46,7 +46,10 @@ class MustServe(Enum):
 
     EVERY_NODE = auto()
     EVERY_NODE_OR_LEADER = auto()
-    """Each kind of operation works through every node, or through one while the others reject it with a `fail`."""
+    """Each kind of operation works through every node, or through one while the others reject it.
+
+    A rejection must have the outcome "fail", which says that the operation has certainly had no effect.
+    """
     AS_BEFORE = auto()
     """Only what has worked during the run must work again. This is for a program that declares nothing.
 
@@ -258,6 +261,7 @@ class Health:
         """Return whether a healthy node could fail like this: a lock is held, or the node was always a follower."""
         if outcome.refused and outcome.f in self._workload.exclusive:
             return True
+        # A node that did not reply is no follower. And a subject that declares who serves is held to that declaration.
         has_always_failed = state.failed_before_faults and not state.has_served
         return has_always_failed and state.error_name not in NO_REPLY_ERRORS and self._serving == MustServe.AS_BEFORE
 
@@ -265,7 +269,7 @@ class Health:
 
     def _track_keys(self, route: Route, invocation: Invocation, outcome: Operation) -> None:
         for key in self._workload.keys_of(invocation):
-            self._key_failures.pop((route, key), None)
+            self._key_failures.pop((route, key), None)  # Also after a failure, so that the key moves to the end.
             if outcome.is_answer:
                 self._answered_keys.add((route.kind, key))
                 self._failing_since_ns.pop((route, key), None)
@@ -304,7 +308,8 @@ class Health:
     def routes_to_new_leader(self, routes: list[Route]) -> list[Route]:
         """Return the routes through which a new leader might serve the kinds that fail on these routes.
 
-        These are the routes of the same kinds, through any node, whose `answer_count` is still 0.
+        If writes fail at n1, these are the writes through each node that has not answered one since the fault, or
+        since its last failure.
         """
         if self._serving == MustServe.EVERY_NODE:
             return []
@@ -357,10 +362,14 @@ class Health:
         return leader
 
     def _may_be_follower(self, route: Route) -> bool:
-        """Return whether the last error of a route can mean "not the leader"."""
+        """Return whether the last error of a route can mean "not the leader".
+
+        Normally, the error must say that the operation had no effect. We do not know the errors of a program that
+        declares nothing, so there any error counts that the node itself has returned.
+        """
         state = self.routes[route]
-        is_certain = state.failure is not None and state.failure.type == "fail"
-        is_rejection = state.is_rejecting and (is_certain or self._serving == MustServe.AS_BEFORE)
+        had_no_effect = state.failure is not None and state.failure.type == "fail"
+        is_rejection = state.is_rejecting and (had_no_effect or self._serving == MustServe.AS_BEFORE)
         return is_rejection and not self._is_leaderless(route.kind)
 
     def _is_leaderless(self, kind: str) -> bool:

@@ -58,7 +58,7 @@ So a latency of 200 ms may rise to 210 ms. For an availability, the fraction app
 fail: 80 % may fall to 79 %, and from 100 %, every significant drop is a regression.
 """
 
-ANSWERS = ("verdict", *HARM, "downtime", "availability")
+MOST_IMPORTANT = ("verdict", *HARM, "downtime", "availability")
 """The changes that a reader cares about most, in the order in which they are listed."""
 
 EPSILON = 1e-9
@@ -85,6 +85,7 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
 
     simulate = partial(simulate_seeds, experiment, workers=workers)
     changes = measure_changes(replace(before, metrics=kept), experiment, simulate, is_edited=bool(edits))
+    # Reports need this to name the sides of a partition. It does not depend on the times of a run.
     has_quorum = plan.describe_run(load_end_ns=0, end_ns=0, is_simulated=True).has_quorum
     changes = [replace(change, has_quorum=has_quorum) for change in changes]
     return replace(comparison, worse=len({change.what for change in changes if change.is_worse}), changes=changes)
@@ -100,6 +101,7 @@ def measure_changes(
     """Run the screening seeds, and the other seeds too if anything has changed."""
     tolerance = experiment.expect.tolerance
     results = simulate(SCREENING_SEEDS)
+    # The new results are only compared and never saved, so they need no text of the experiment.
     if is_edited or find_changes(before, from_results("", results), tolerance):
         results += simulate(SEEDS[len(SCREENING_SEEDS) :])
     named = {*experiment.shown_metrics, *(threshold.metric for threshold in experiment.expect.thresholds)}
@@ -146,6 +148,7 @@ def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple
         old, new = before or {}, now or {}
         for key in dict.fromkeys([*old, *new]):
             yield from _changed_values(old.get(key), new.get(key), (*path, key))
+    # An empty list and a missing key differ in no entry, so the last branch compares them as a whole.
     elif isinstance(before, list | None) and isinstance(now, list | None) and (before or now):
         for number, (old, new) in enumerate(zip_longest(before or [], now or [])):
             yield from _changed_values(old, new, (*path, number))
@@ -262,7 +265,9 @@ def _judge_medians(change: BaselineChange, old: Sample, new: Sample, tolerance: 
     scale = 1 - old_median if is_share_of_successes else abs(old_median)  # See DEFAULT_TOLERANCE.
     is_tolerated = sign * (new_median - old_median) <= tolerance * scale + EPSILON
     old_upper_bound, _ = change.upper_bounds
-    if is_tolerated or 0 < new_median <= old_upper_bound:
+    # If the baseline knows only that an outage took 1 to 3 s, then 2 s is no worse. An exact metric has the bound 0.
+    is_within_old_bounds = 0 < new_median <= old_upper_bound
+    if is_tolerated or is_within_old_bounds:
         return change
 
     higher, lower = (new, old) if sign > 0 else (old, new)
@@ -302,7 +307,7 @@ def _are_more_worse(worse_count: int, better_count: int, alpha: float) -> bool:
 
 def _importance(change: BaselineChange) -> int:
     """Return the place of a change in the list, in which what clients suffer comes before how the system works."""
-    return ANSWERS.index(change.what) if change.what in ANSWERS else len(ANSWERS)
+    return MOST_IMPORTANT.index(change.what) if change.what in MOST_IMPORTANT else len(MOST_IMPORTANT)
 
 
 def _relative_size(change: BaselineChange) -> float:

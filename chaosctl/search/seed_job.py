@@ -207,13 +207,15 @@ def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     recording = run.recording
     event_counts = Counter(event.event for event in recording.events if event.role != RUNNER)
     reports_coverage = job.has_chosen_faults and recording.info.setup.is_simulated
-    missed = _missed_steps(run.plan.subject, event_counts) if reports_coverage else {}
+    missed = _not_reached(run.plan.subject, event_counts) if reports_coverage else {}
     # If the pattern itself may differ between seeds, keep what each pattern has missed apart.
     if "system.pattern" in (*job.fixed_keys, *run.plan.experiment.swarm):
         missed = {f"{kind} of {recording.info.pattern}": names for kind, names in missed.items()}
     result = SeedResult.of_run(job.seed, run)
+    # An unknown verdict comes with advice on how to change the file, but the user has not written these faults. A
+    # suspected bug keeps its whole text.
     if job.has_chosen_faults and result.verdict == "unknown" and not result.is_suspected:
-        result.why = run.verdict.why_without_advice  # The advice is about a file that the user has not written.
+        result.why = run.verdict.why_without_advice
     election_count = event_counts[recording.info.leader_event or ""]
     return msgspec.structs.replace(
         result,
@@ -224,10 +226,12 @@ def _summarize_run(job: SeedJob, run: RunResult) -> SeedResult:
     )
 
 
-def _missed_steps(subject: Subject, events: Collection[str]) -> dict[str, list[str]]:
+def _not_reached(subject: Subject, events: Collection[str]) -> dict[str, list[str]]:
     """Return the messages, events and points of the subject that did not occur in its run."""
+    # A node passes the point "voter.send.vote:pre" just before the role `voter` sends a `vote`. So the points with
+    # three parts tell which messages were sent. The point of a sync, such as "voter.vote:pre", has only two.
     points = {point.partition(":")[0] for point in subject.passed_points()}
-    messages = {point.split(".")[-1] for point in points if point.count(".") == 2}  # Such as "voter.send.vote".
+    messages = {point.split(".")[-1] for point in points if point.count(".") == 2}
     seen = {"messages": messages, "events": events, "points": points}
     missed = {}
     for kind, names in subject.steps().items():

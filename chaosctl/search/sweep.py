@@ -88,6 +88,11 @@ class SweepOptions:
     def command(self) -> str:
         return "explore" if self.swarm else "sweep"
 
+    @property
+    def has_only_single_faults(self) -> bool:
+        """Whether no seeds were asked for, which leaves `explore` only its single faults."""
+        return self.count == 0
+
     def seeds(self) -> Iterable[int]:
         if self.count is None:
             return count(self.first_seed)
@@ -147,8 +152,8 @@ class Sweep:
         These are the seeds, or the single faults if no seeds were asked for. If we counted both together, thousands of
         quick single faults could hide that no seed had a verdict.
         """
-        if self.options.count == 0:
-            return [result for result in self.results if result.schedule]
+        if self.options.has_only_single_faults:
+            return [result for result in self.results if result.schedule]  # Not the run without faults.
         return [result for result in self.results if result.schedule is None]
 
     def add(self, seed: int, result: SeedResult | JobFailure) -> None:
@@ -220,7 +225,7 @@ class Sweep:
         """Return the reasons why the sweep cannot pass even if no seed failed."""
         if self.is_series:
             noun = "run"
-        elif self.options.count == 0:
+        elif self.options.has_only_single_faults:
             noun = "single fault"
         else:
             noun = "seed"
@@ -239,6 +244,7 @@ class Sweep:
         allowed = self._allowed_unknown_share()
         if unknown <= allowed * total or self.experiment.expect.verdict == "unknown":
             return []
+        # Only the search of a service allows none, and it has repeated each unknown run.
         rule = f"more than the allowed {allowed:.0%}" if allowed else "also when repeated"
         return [f"{unknown:,} of {total:,} {noun}s are unknown, {rule}"]
 
@@ -386,9 +392,12 @@ class SweepRunner:
         return [result for result in self._logged if result.schedule in schedules]
 
     def _run(self, resumed: list[SeedResult], jobs: Iterable[SeedJob], seconds: float | None) -> None:
+        """Add the `resumed` results from the log to `state`, and run the jobs that are not among them."""
         state = self.state
         state.results += resumed
         state.resumed_count += len(resumed)
+        # The sweep may be over already, because of a resumed result or an earlier call: `explore` first makes its run
+        # without faults, and does not go on if that run has crashed its worker.
         if state.job_failures or any(map(state.ends_at, state.results)):
             return
 

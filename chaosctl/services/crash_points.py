@@ -12,6 +12,10 @@ is just before the call, and "post" just after it (node/file_points.py). The sea
    again, and otherwise a *miss*.
 3. Trials are watched too, so a file step that only a certain crash brings about gets trials of its own.
 
+For example, the survey crashes n1, and sees it truncate its log during the recovery. The trial for the point after that
+call is `PlannedCrash("n1", points=(ANY_MOMENT, "recovery.truncate log:post"))`: the first crash brings the recovery
+about, and the second interrupts it. A *case* is a point together with a way to crash there, and may get several trials.
+
 The crash is a kill or a power cut. In a trial with the *sole copy*, other replicas are kept down, so that they cannot
 repair what the crashed node loses.
 
@@ -58,6 +62,7 @@ MAX_MISSES = 2
 """A case whose point has never come is given up after this many trials."""
 
 MAX_CRASHES_IN_CHAIN = 3
+"""The most crashes in one trial, including those of its lead-up."""
 
 MAX_NTH = 8
 """A trial crashes the node at the `nth` pass of its point, which is drawn from 1 up to this limit."""
@@ -188,7 +193,7 @@ class PointSearch:
     _can_cut_power: bool = True
 
     def survey(self) -> list[PlannedCrash]:
-        """Return the steps of the first run, which only watches the nodes.
+        """Return the actions, crashes and stops of the first run, which tests no point and only watches the nodes.
 
         Each action, crash and stop happens twice, normally at the first and at the last node of a service. The
         repetition shows which file names are generated.
@@ -236,7 +241,7 @@ class PointSearch:
         for case, end in zip(cases, events_of(recording, StepEnded), strict=False):
             crash = applied.get(end.fault)
             self.trial_count += 1
-            if not isinstance(crash, Crash):
+            if not isinstance(crash, Crash):  # The point did not come, so its crash was never applied.
                 self._misses[case] += 1
                 continue
             hit_numbers.append(end.number)
@@ -256,7 +261,7 @@ class PointSearch:
     def _due_cases(self, points: Iterable[CrashPoint]) -> list[CrashCase]:
         """Return the cases that need another trial, the most urgent first."""
         reachable = [case for case in self._cases_at(points) if self._hits[case] or self._misses[case] < MAX_MISSES]
-        due = [case for case in reachable if self._attempts(case) < self._first_visits(case)]
+        due = [case for case in reachable if self._attempts(case) < self._trials_without_time(case)]
         if self.is_thorough and not due:
             due = reachable
         return sorted(due, key=lambda case: (self._attempts(case), self._rank(case), case.point.step.is_recovery))
@@ -287,6 +292,7 @@ class PointSearch:
             event, lead_up = observation
             if event.node not in service_by_node or len(lead_up.points) >= MAX_CRASHES_IN_CHAIN:
                 continue
+            # A crash has ended the action, so a file step after that crash is no part of it.
             action = "" if lead_up.points else lead_up.action
             for side in self._sides_of(event.step):
                 point = CrashPoint(service_by_node[event.node], names.general(event.step), side, action)
@@ -341,12 +347,16 @@ class PointSearch:
         step = case.point.step
         if case.point.needs_more_time:
             return TrialOrder.CONTENT
-        if case.is_power_cut and step.call != "tear":
+        if case.is_power_cut and step.call != "tear":  # A tear has no case with a kill that could go first.
             return TrialOrder.POWER_CUT
-        is_first = not case.sole_copy or (case.point.follows_removal and not step.is_recovery)
-        return TrialOrder.FIRST if is_first else TrialOrder.SOLE_COPY
+        if not case.sole_copy:
+            return TrialOrder.FIRST
+        # Those few points are where a running node has just discarded old data.
+        if case.point.follows_removal and not step.is_recovery:
+            return TrialOrder.FIRST
+        return TrialOrder.SOLE_COPY
 
-    def _first_visits(self, case: CrashCase) -> int:
+    def _trials_without_time(self, case: CrashCase) -> int:
         """Return how many trials a case gets in a search without `--time`.
 
         A point after a removal gets two, because one crash may come just when there is nothing to lose. In a replicated
@@ -373,12 +383,16 @@ class PointSearch:
         """Return a trial for a case. Further attempts vary the earlier faults, the node, or the pass of the point."""
         hits, misses = self._hits[case], self._misses[case]
         lead_ups = list(dict.fromkeys(each.lead_up for each in observations))
+        # Take turns among the lead-ups with the fewest crashes. After a miss, try the longer ones too.
         if not misses:
             fewest_crashes = len(lead_ups[0].points)
             lead_ups = [each for each in lead_ups if len(each.points) == fewest_crashes]
         lead_up = lead_ups[(hits + misses) % len(lead_ups)]
+        # If only leaders took this file step, aim at whichever node leads in the new run. A lead-up with a crash keeps
+        # its node, because that crash ends any leadership.
         if all(each.event.is_leader for each in observations) and not lead_up.points:
             lead_up = lead_up._replace(target="leader")
+        # The first pass of a point is the surest to come. Only after a hit does a thorough search try later ones.
         passes = 1
         if self.is_thorough and hits:
             passes = max(each.event.count for each in observations)
@@ -478,6 +492,7 @@ class PointSearch:
             yield f"Not seen: {what} through {mechanism}, because that takes no call at which chaosctl could crash it."
         if not points:
             yield "No crash point was found, because chaosctl saw no call that changes a file in {data}."
+        # A file step with a `phase` happened in a recovery or a clean stop, and so not while the service ran.
         elif all(each.step.phase or each.step.call in ("create", "write", "sync", "tear") for each in points):
             yield (
                 "chaosctl saw no file renamed, truncated or removed while the service ran. If it takes snapshots or "
@@ -486,17 +501,18 @@ class PointSearch:
 
 
 def _observations_of(recording: Recording) -> Iterator[_Observation]:
-    """Yield each step that a node took after the setup, with the faults at that node which came before it."""
-    steps = recorded_steps(recording)
+    """Yield each file step after the setup. Its lead-up is what the current trial had done to its node by then."""
+    trials = recorded_steps(recording)
     for event in events_of(recording, FileStepSeen):
-        if event.time <= 0:
+        if event.time <= 0:  # The run's time begins after the setup.
             continue
-        begun = [step for step in steps if step.faults[0].start_ns <= event.time]
+        begun = [trial for trial in trials if trial.faults[0].start_ns <= event.time]
         lead_up = PlannedCrash(event.node)
         latest_faults = begun[-1].faults if begun else ()
         for period in latest_faults:
             if period.start_ns <= event.time and event.node in period.row.targets:
                 lead_up = _extended(lead_up, period.row.fault)
+        # A recovery needs a crash before it. If this trial shows none at this node, a plain crash stands in.
         if event.step.is_recovery and not lead_up.points:
             lead_up = lead_up._replace(points=(ANY_MOMENT,))
         yield _Observation(event, lead_up)
@@ -508,7 +524,7 @@ def _extended(trial: PlannedCrash, fault: Fault) -> PlannedCrash:
         return trial._replace(action=trial.action or fault.command)
     if not isinstance(fault, Crash):
         return trial
-    point = CLEAN_STOP if is_clean_stop(fault) else fault.file_point
+    point = CLEAN_STOP if is_clean_stop(fault) else fault.file_point  # Without one, that is ANY_MOMENT.
     return trial._replace(points=(*trial.points, point), is_power_cut=trial.is_power_cut or fault.disk == POWER_CUT)
 
 

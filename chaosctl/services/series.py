@@ -2,7 +2,8 @@
 
 The *default plan* is chaosctl's fixed sequence of faults. *Crash points* are the moments in a program's file handling
 at which a trial crashes it. *Drawn steps* are faults that are chosen at random, and a *drawn run* consists of such
-steps.
+steps. A *step* is a fault, or a few that belong together, with the recovery after it. The first run for the crash
+points is a *survey*, which only sees which points there are. In each later one, every step is a *trial* of one point.
 
 One long run would find less than this *series* of short runs. Checks judge a run only at its end, and each fault adds
 indeterminate operations, which can explain away a wrong answer. So each run starts on a fresh cluster.
@@ -85,7 +86,9 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
         plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
 
     state = Sweep(experiment, SweepOptions(plan.seed, count=None, swarm=True), is_series=True)
-    points = PointSearch(experiment, random_stream(plan.seed, "points"), bool(options.seconds), options.limit)
+    points = PointSearch(
+        experiment, random_stream(plan.seed, "points"), is_thorough=bool(options.seconds), max_trials=options.limit
+    )
     series = _Series(plan, state, display, points, options.seconds or math.inf)
     default_drawn_count = math.inf if options.seconds else 0
     with state.until_interrupted():
@@ -132,7 +135,7 @@ class _Series:
 
         # Crash points come first, because their search has an end. Each kind of run gets half of the time.
         share_s = (self.time_s - self.state.wall_s) / 2
-        number = 1
+        number = 1  # Of the next drawn run.
         while not self.state.has_failed:
             left_s = self.time_s - self.state.wall_s - self._overhead_s
             left_for_points_s = share_s - self._spent_s[CRASHES_AT_POINTS]
@@ -140,7 +143,7 @@ class _Series:
             may_draw = number <= drawn_count
             if left_s < MIN_RUN_S:
                 return
-            if has_points and not may_draw:
+            if has_points and not may_draw:  # Nothing else needs the other half.
                 self._try_points(left_s)
             elif has_points and left_for_points_s > 0:
                 self._try_points(min(left_s, left_for_points_s))
@@ -162,7 +165,9 @@ class _Series:
             yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
         if untried := sorted(self._left_out - self._tried):
             yield f"Not tried in random steps: {', '.join(untried)}."
-        if dropped := {each.metric for each in self.state.experiment.expect.thresholds if not is_promise(each)}:
+        if dropped := {
+            each.metric for each in self.state.experiment.expect.thresholds if not _holds_under_any_faults(each)
+        }:
             yield f"The thresholds on {', '.join(sorted(dropped))} apply only to the faults that `chaosctl run` has."
 
     def _run_drawn_steps(self, number: int, limit_s: float) -> None:
@@ -172,7 +177,7 @@ class _Series:
         steps = steps_of(run.plan.experiment.faults)
         drawn_names = fault_names(run.plan.experiment.faults)
         skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
-        for name in skipped:
+        for name in skipped:  # Either a drawn fault, whose name ends with a number, or a whole kind such as "clock".
             self._left_out.add(_without_number(name) if name in drawn_names else name)
 
         untested = skipped.union(ineffective_faults(run.recording))
@@ -204,6 +209,7 @@ class _Series:
         plan = _with_faults(self.first_plan, faults_of(trials), self.first_plan.seed, *settings)
         progress = self.points.progress() if trials_by_case else "only to see which there are"
         run = self._run_to_verdict(plan, CRASHES_AT_POINTS, f"{CRASHES_AT_POINTS} ({progress})")
+        # The trials whose node did crash at its point, counted from 1.
         hit_numbers = self.points.learn(run.recording, list(trials_by_case))
         self._has_surveyed = True
         self._save_reproduction(run)
@@ -257,7 +263,9 @@ class _Series:
         load_s = run.recording.info.load_end_ns / NS_PER_S
         self.state.wall_s += wall_s
         self._spent_s[kind] += wall_s
-        self._overhead_s = wall_s - min(load_s, _experiment_of(plan).generated.time_limit or load_s)
+        time_limit_s = _experiment_of(plan).generated.time_limit
+        steps_s = min(load_s, time_limit_s) if time_limit_s else load_s
+        self._overhead_s = wall_s - steps_s
         # The first run may have added a setting that the file lacked (`NeedsSetting`). The later runs need it too.
         if plan is self.first_plan and run.plan.with_override:
             self.first_plan = run.plan
@@ -273,7 +281,7 @@ class _Series:
         """
         assert run.folder is not None, "a run on processes has a folder"
         if any(check.result == "fail" for check in run.verdict.checks.values()):
-            steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]
+            steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]  # With None, all steps stay.
             faults: list[FaultTable] = []
             for step in steps:
                 faults += step.faults
@@ -310,7 +318,7 @@ def drawn_plan(plan: Plan, seed: int, limit_s: float) -> Plan:
     return _with_faults(plan, faults, seed, _time_limit(limit_s))
 
 
-def is_promise(threshold: Threshold) -> bool:
+def _holds_under_any_faults(threshold: Threshold) -> bool:
     """Return whether a threshold must hold under any faults, and so applies to drawn runs too.
 
     The only such threshold says that two nodes never lead at once. Any other threshold was chosen for the faults of the
@@ -346,13 +354,16 @@ def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings:
         "seed": seed,
     }
     if thresholds := plan.experiment.expect.thresholds:
-        values["expect.thresholds"] = [as_written(each) for each in thresholds if is_promise(each)]
+        values["expect.thresholds"] = [as_written(each) for each in thresholds if _holds_under_any_faults(each)]
     overrides = [f"{key}={toml_text(value)}" for key, value in values.items()]
     return replace(plan.with_override(DRAWN_FAULTS, *overrides, *settings), seed=seed)
 
 
 def _blamed_step(run: RunResult) -> int | None:
-    """Return the number of the step that the report blames, or else of the last one that ran; None if none did."""
+    """Return the number of the step that the report blames, or else of the last one that ran.
+
+    Steps count from 1. Return None if we cannot tell, because the run has stopped before that step ended.
+    """
     starts_ns = [fault.start_ns for fault in blamed_faults(read_run(run.folder))] if run.folder else []
     step_ends = events_of(run.recording, StepEnded)
     if starts_ns:

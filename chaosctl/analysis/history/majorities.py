@@ -47,12 +47,15 @@ class ClusterState:
             if row.fault.stops_node_as == "paused":
                 self._stopped.update(row.targets)
         self._cuts = {(source, dest) for row in active for source, dest in row.cuts}
+        """The links that carry nothing, as (sender, receiver)."""
         self._disturbed_links = set(self._cuts)
+        """The links that are cut, or on which a fault may delay, lose or otherwise affect messages."""
         self._touched = set(self._stopped)
+        """The nodes that are stopped, or that a fault may affect in another way."""
         for row in (*active, *filter(_may_outlast_its_end, ended)):
             if isinstance(row.fault, LinkFault):
                 self._disturbed_links.update(_links_of(row, nodes))
-            elif not row.fault.cuts_links:
+            elif not row.fault.cuts_links:  # A partition touches no node, and we have its cuts already.
                 # A fault of nodes, or a command, touches its targets. We do not know what any other fault touches, such
                 # as a kind that the user wrote, so we assume that it touches all nodes.
                 has_known_reach = isinstance(row.fault, NodeFault | Command) and row.targets
@@ -71,12 +74,13 @@ class ClusterState:
         """
         healthy = self._healthy_majority(among, preferred=last_leader)
         present = self._connected_with(healthy)
+        # This uses all peers, so that a healthy node does not count as half alive only because `among` leaves it out.
         half_alive = present - self._healthy_majority(self._peers, preferred=last_leader)
         may_hold_lock = leaders and self._dependencies
 
         has_deaf_node = any(
-            (node, other) in self._disturbed_links and (other, node) not in self._cuts
-            for node, other in product(healthy, present - healthy)
+            (member, outsider) in self._disturbed_links and (outsider, member) not in self._cuts
+            for member, outsider in product(healthy, present - healthy)
         )
         need_not_elect = last_leader in half_alive or may_hold_lock or has_deaf_node
         has_leader = not present.isdisjoint(leaders)
@@ -99,7 +103,8 @@ class ClusterState:
         cut, it may miss a majority, but it never returns a wrong one.
         """
         if not all(self._can_join(node, self._dependencies) for node in self._dependencies):
-            return frozenset()
+            return frozenset()  # A fault touches another service, which every peer may need.
+        # Nodes with few disturbed links join first, because they keep the fewest others out of the group.
         candidates = sorted(among, key=lambda node: (self._disturbed_link_count(node), node))
         for first in sorted(candidates, key=lambda node: node != preferred):
             group: set[str] = set()
@@ -138,7 +143,8 @@ def _may_outlast_its_end(row: FaultRow) -> bool:
     """Return whether the targets of a fault may stay unhealthy after the fault has ended.
 
     That is so after a crash that destroyed synced data. It is also so if the user may have changed the nodes for good:
-    with an operator's step that is not `adaptive`, or with a command that has no `end` to undo it.
+    with an operator's action, or with a command that has no `end` to undo it. An `adaptive` action is exempt, which is
+    the kind that chaosctl's default plan uses.
     """
     fault = row.fault
     if isinstance(fault, Crash):
@@ -159,7 +165,7 @@ def _links_of(row: FaultRow, nodes: Sequence[str]) -> Iterable[tuple[str, str]]:
             return end
         return nodes
 
-    if row.fault.target:
+    if row.fault.target:  # The fault names nodes and no direction, so it affects all links from and to them.
         targets = nodes_at(row.targets)
         return [*product(targets, nodes), *product(nodes, targets)]
     return list(product(nodes_at(row.sources), nodes_at(row.dests)))

@@ -34,6 +34,14 @@ class FailedChange(NamedTuple):
     text: str
 
 
+class _MemberCommand(NamedTuple):
+    """An operator's command to add or remove `node`. The node that received the command is in `row.targets`."""
+
+    row: FaultRow
+    command: str
+    node: str
+
+
 @cached_per_recording
 def committed_changes(recording: Recording) -> list[CommittedChange]:
     """Return the changes in order, each at the time when a leader first knew that it is committed."""
@@ -60,14 +68,15 @@ def failed_changes(recording: Recording) -> list[FailedChange]:
     commands = []
     for row in recording.faults:
         if row.phase == "applied" and isinstance(row.fault, Operator) and row.fault.command in ("add", "remove"):
-            commands.append((row, row.fault.command, row.fault.arguments["node"]))
+            commands.append(_MemberCommand(row, row.fault.command, row.fault.arguments["node"]))
 
     last_commit_ns = {(change.command, change.node): change.time_ns for change in committed_changes(recording)}
     failures = []
     for row, command, node in commands:
-        if last_commit_ns.get((command, node), -1) >= row.time:
+        if last_commit_ns.get((command, node), -1) >= row.time:  # With -1, the change was never committed.
             continue
-        later_ns = [other.time for other, _, subject in commands if subject == node and other.time > row.time]
+        # Whatever happens after the next command about the same node belongs to that command.
+        later_ns = [other.row.time for other in commands if other.node == node and other.row.time > row.time]
         why = _why_not_committed(recording, row, node, until_ns=min(later_ns, default=END_OF_TIME))
         verb = "added" if command == "add" else "removed"
         failures.append(FailedChange(row.time, f"{node} was not {verb}: {why}"))

@@ -101,6 +101,11 @@ def _start_ns(sample: CpuUsed) -> int:
     return start_ns
 
 
+def _span_of(call: Call) -> Span:
+    """Return when an operation was under way. A span excludes its end, so 1 ns more includes the last moment."""
+    return call.due_ns, call.ended_ns + 1
+
+
 def _is_saturated(sample: CpuUsed) -> bool:
     return sample.busy_ns >= SATURATED_SHARE * sample.length_ns or sample.dropped > 0
 
@@ -138,6 +143,7 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
     saturated = list(filter(_is_saturated, saturation))
     unserved = _unserved_calls(saturated, recording)
     last_due_ns = max((call.due_ns for call in _load(recording)), default=0)
+    # In a closed loop, each client waits for its answer before it sends again, so the queue cannot keep growing.
     is_growing = not recording.info.load.is_closed_loop and _is_growing_at(last_due_ns, saturation)
     if costly := _costly_span(saturated, unserved, to_ns(recording.info.timeout)):
         first_ns, last_ns = costly
@@ -154,7 +160,7 @@ def _overload_in(saturation: Sequence[CpuUsed], recording: Recording) -> Overloa
 
 def _costly_span(saturated: Sequence[CpuUsed], unserved: Sequence[Call], timeout_ns: int) -> Span | None:
     """Return the span that covers all unserved operations, dropped messages and waits of a whole timeout, if any."""
-    costs = [(call.due_ns, call.ended_ns + 1) for call in unserved]
+    costs = [_span_of(call) for call in unserved]
     for sample in saturated:
         if sample.dropped or sample.wait_ns >= timeout_ns:
             costs.append(sample.span)
@@ -167,10 +173,14 @@ def _is_growing_at(time_ns: int, saturation: Sequence[CpuUsed]) -> bool:
     """Return whether the node's queue was still growing at this time.
 
     The queue must be longer than chance explains, and about as long as at any earlier time of the saturation.
+
+    Say that after 4 s of saturation, 500 messages are queued and each waits for 0.2 s. The node then handles 2,500 a
+    second, and has handled 10,000. Chance explains a queue of 3 * √10,000 = 300, so this one counts as growing, unless
+    it has already shrunk from 600 or more.
     """
     samples = [sample for sample in saturation if _start_ns(sample) < time_ns]
     if not samples or samples[-1].time < time_ns or not samples[-1].wait_ns:
-        return False
+        return False  # The saturation had not begun, was already over, or kept no message waiting.
     last = samples[-1]
     elapsed_ns = last.time - _start_ns(samples[0])
     handled_count = elapsed_ns * last.queue / last.wait_ns  # By Little's law, the rate is the queue over the wait.
@@ -191,7 +201,7 @@ def _unserved_calls(saturated: Sequence[CpuUsed], recording: Recording) -> list[
     calls = []
     for call, has_other_cause in _failures(recording):
         spans = queued_spans if has_other_cause else busy_spans
-        if overlapping_spans(spans, (call.due_ns, call.ended_ns + 1)):
+        if overlapping_spans(spans, _span_of(call)):
             calls.append(call)
     return calls
 
@@ -207,7 +217,7 @@ def _failures(recording: Recording) -> list[tuple[Call, bool]]:
     failures = []
     for call in calls:
         if not call.is_in_time:
-            was_disturbed = bool(overlapping_spans(disturbed, (call.due_ns, call.ended_ns + 1)))
+            was_disturbed = bool(overlapping_spans(disturbed, _span_of(call)))
             failures.append((call, info.setup.is_lossy or was_disturbed))
     return failures
 

@@ -156,7 +156,11 @@ class Phases(msgspec.Struct, frozen=True):
 
         A wait counts as cut off if it was still open at the repair. But ordinary short waits are open at that moment
         too. So the wait must also be longer than every wait that began after the start of the last fault and ended
-        before the repair.
+        before the repair:
+
+            fault    [----------------------) repair
+            waits      [--)  [---)        [--)      ordinary: an earlier wait was longer, and ended by itself
+            waits      [--)  [---------------)      cut off
 
         For the phases "before" and "after" the result is empty, because the parts of a wait in those phases are exact.
         """
@@ -214,7 +218,7 @@ def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
 
 def end_of_run_ns(recording: Recording) -> int:
     """Return when the grace period ended (ns), or the time of the last row if the recording is incomplete."""
-    planned_ns = recording.info.end_ns
+    planned_ns = recording.info.end_ns  # It is 0 if the end is not known.
     if recording.complete and planned_ns > 0:
         return planned_ns
 
@@ -245,10 +249,13 @@ def _sides_of(recording: Recording, partitions: list[FaultPeriod]) -> list[Side]
     spans_by_group: dict[tuple[frozenset[str], frozenset[str]], list[Span]] = {}
     for span, active_partitions in partitions_by_span.items():
         cuts = {(source, dest) for fault in active_partitions for source, dest in fault.row.cuts}
-        cut_regions = {source for source, _ in cuts}.intersection(regions)
+        # A region that has clients but no serving node appears in the cuts under its own name, like a node. Its clients
+        # are on the side of the nodes that they can still reach.
+        affected_regions = {source for source, _ in cuts}.intersection(regions)
         for node in nodes:
             group = _reachable_nodes(node, nodes, active_partitions)
-            client_regions = frozenset(region for region in cut_regions if (region, node) not in cuts)
+            blocked_regions = {region for region in affected_regions if (region, node) in cuts}
+            client_regions = frozenset(affected_regions - blocked_regions)
             spans_by_group.setdefault((group, client_regions), []).append(span)
 
     sides = []

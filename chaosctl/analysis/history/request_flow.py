@@ -3,6 +3,8 @@
 Reports draw the path as a sequence diagram. For example, a client sends "POST /pay" to an API, the API sends INSERT and
 COMMIT to a database, and a fault loses the answer. That makes four *hops*.
 
+A *call* is any message that is not an answer, whether a client or a service sends it.
+
 An *exchange* is a command with its answer, a whole transaction, or a delivery with its acknowledgement. If any message
 of an exchange carries the request's ID, all its messages belong to the request. So the INSERT that has the ID also
 brings in its BEGIN and COMMIT.
@@ -120,6 +122,7 @@ def first_request(recording: Recording, failed: CheckResult | None) -> RequestFl
     if recording.info.workload != "application":
         return None
     if has_ended_trial(recording):
+        # This function is in `applications/`, which the core must not import, so we load it by name.
         flow: RequestFlow = load(FIRST_TRIAL_FLOW)(recording)
     elif (request_id := _first_request_id(recording, failed)) is not None:
         flow = request_flow(recording, request_id)
@@ -169,7 +172,10 @@ def _exchange_of(sent: MessageRow) -> _Exchange:
 
 
 def _ids_of_request(recording: Recording, request_id: str) -> set[str]:
-    """Return the ID that the client chose, and those in the answers to it."""
+    """Return the ID that the client chose, and those in the answers to it. `request_id` may be any of them.
+
+    An attempt is one sending of the request. Its `key` is the client's ID, and its `row.value` the ID in the answer.
+    """
     acknowledged = [attempt for attempt in attempts_of(recording) if attempt.row.type == "ok"]
     client_id = next((attempt.key for attempt in acknowledged if attempt.row.value == request_id), request_id)
     answered_ids = {str(attempt.row.value) for attempt in acknowledged if attempt.key == client_id}
@@ -190,6 +196,7 @@ def _messages_of_request(recording: Recording, request_ids: set[str]) -> list[Jo
     # An exchange may begin long before the request, as when a worker waits on an empty queue. So leave out all
     # messages from before the ID first appeared.
     start_ns = min((row.time for row in first_with_id.values()), default=0)
+    # Only a "sent" row names its exchange. We pass on all other rows, and `join_rows` ignores those of other messages.
     messages = join_rows(
         row
         for row in recording.messages()
@@ -350,6 +357,7 @@ def _deciding_commits(messages: Sequence[JoinedMessage], annotator: Annotator) -
         if message.is_hit or (annotator.touches_wrong_data(sent, sent.dest) and not sent.type.startswith("SELECT")):
             suspect_exchanges.add(_exchange_of(sent))
 
+    # If no fault met a message, the position is 0, and all commits count as after the fault.
     first_hit = next((position for position, message in enumerate(messages) if message.fault_occurrences), 0)
     # Both lists begin with the commit that is nearest to the fault.
     before = _commits_among(reversed(messages[:first_hit]))

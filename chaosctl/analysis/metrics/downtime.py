@@ -129,7 +129,10 @@ def recoveries_of(recording: Recording) -> list[Gap]:
     """Return the recoveries from the faults, each as a gap that begins at the end of a fault.
 
     If a fault ends at 4 s and some clients have an outage from 4.2 s to 4.5 s, the recovery lasts from 4 s to 4.5 s.
-    Two kinds of gap without an outage are returned too. They can raise only the upper bound of the recovery time.
+    Two kinds of gap without an outage are returned too. They can raise only the upper bound of the recovery time:
+
+    - The first answer comes at 4.1 s, and nothing was missed. The recovery may have taken up to 0.1 s.
+    - One operation fails between answers at 4.6 s and 4.7 s. That may be chance, or the end of a recovery of 0.7 s.
     """
     demand = demand_of(recording)
     calm_spans = demand.phases.spans(AFTER)
@@ -139,14 +142,15 @@ def recoveries_of(recording: Recording) -> list[Gap]:
             [part] = gap.within([(since_ns, until_ns)])
             earliest_start_ns, latest_end_ns = part.at_most
             at_most = (since_ns, latest_end_ns)
-            if part.seconds:
+            lasts_to_end_of_calm = latest_end_ns == until_ns  # No answer came before the next fault or the run's end.
+            if part.has_outage:
                 _, earliest_end_ns = part.at_least
                 at_least = (since_ns, earliest_end_ns)
-                is_open = part.is_open or latest_end_ns == until_ns
+                is_open = part.is_open or lasts_to_end_of_calm
                 recoveries.append(Gap(at_most, at_least, since_ns, part.end_ns, part.missed, is_open=is_open))
             elif earliest_start_ns == since_ns:  # An outage may hide before the first answer after the fault.
                 recoveries.append(part)
-            elif latest_end_ns < until_ns and any(map(demand.is_unserved, gap.missed)):
+            elif not lasts_to_end_of_calm and any(map(demand.is_unserved, gap.missed)):
                 recoveries.append(part._replace(at_most=at_most))  # A stray failure may be the end of the recovery.
     return recoveries
 
@@ -168,7 +172,11 @@ def _gaps_of_any_clients(recording: Recording) -> Iterator[Gap]:
 
 
 def _partial_outages(recording: Recording) -> Iterator[Gap]:
-    """Yield a gap for each degraded period that was clearly worse than the time before the faults."""
+    """Yield a gap for each degraded period that was clearly worse than the time before the faults.
+
+    In a degraded period, only a share of the operations is served (`degradation.py`). Clearly worse means that more
+    than twice the usual share failed, on top of the stray failures that even a healthy system may have.
+    """
     demand = demand_of(recording)
     before = [sample.call for sample in demand.by_slice.get(Slice(BEFORE), ())]
     failure_count = sum(not call.is_in_time and _was_served_before(demand, call) for call in before)

@@ -55,6 +55,9 @@ MIN_STREAKS = 3
 IDLE_INTERVALS = 4
 """Clients have stopped asking if they send nothing for this many times the mean interval between two operations."""
 
+PAUSE_INTERVALS = 20
+"""Within a streak, clients have paused if they send nothing for this many times the mean interval of that streak."""
+
 MIN_NOTABLE_NS = 50 * NS_PER_MS
 """Reports neither list nor count shorter outages, because most machines cause some of those."""
 
@@ -79,6 +82,10 @@ class Gap(NamedTuple):
     def seconds(self) -> float:
         """The length of its outage."""
         return (self.end_ns - self.start_ns) / NS_PER_S
+
+    @property
+    def has_outage(self) -> bool:
+        return self.start_ns != self.end_ns
 
     @property
     def span(self) -> Span:
@@ -128,7 +135,7 @@ def find_gaps(demand: Demand, calls: Sequence[Call], *, is_one_node: bool) -> li
         gap = together.as_outage(number)
         if together.chance_of(together.evidence(number, missed), gap) >= MIN_CHANCE:
             gap = gap.without_outage()
-        if gap.seconds:
+        if gap.has_outage:
             explained.update(call.invoked.index for call in missed)
         gaps.append(gap)
 
@@ -183,7 +190,10 @@ def _gaps_of_single_kinds(demand: Demand, by_kind: dict[str, "_Answers"], explai
 
 
 class _Answers:
-    """The answers to some operations, which are sorted by their due time. Gap number i ends with answer number i."""
+    """The answers to some operations, which are sorted by their due time. Gap number i ends with answer number i.
+
+    The last gap has no answer that ends it. Clients that send nothing for `idle_ns` have stopped asking.
+    """
 
     def __init__(self, demand: Demand, calls: Sequence[Call], *, idle_ns: int, is_one_node: bool) -> None:
         self._demand, self._idle_ns, self._is_one_node = demand, idle_ns, is_one_node
@@ -210,7 +220,8 @@ class _Answers:
         if call.ended_ns <= expected_ns:
             return False
 
-        # In a slow system, an outage may be over before any answer is slow enough to count as affected.
+        # In a slow system, an outage may be over before any answer is slow enough to count as affected. So an
+        # operation has also waited if no client got an answer until twice its usual latency had passed.
         has_waited = expected_ns + self._demand.usual_latency_ns(call) < until_ns <= call.ended_ns
         if not (has_waited or self._demand.is_affected(call)):
             return False
@@ -240,7 +251,10 @@ class _Answers:
             start_ns, end_ns = longest.get(periods, (0, 0))
             if length_ns > end_ns - start_ns:
                 longest[periods] = since_ns, since_ns + length_ns
-        return [Gap((since, until), (since, since), since, since) for since, until in longest.values()]
+        return [
+            Gap(at_most=(since, until), at_least=(since, since), start_ns=since, end_ns=since)
+            for since, until in longest.values()
+        ]
 
     def as_outage(self, number: int) -> Gap:
         """Return the gap with this number, on the assumption that its missed operations show an outage.
@@ -297,7 +311,8 @@ class _Answers:
         first = missed[0]
         waited_ns = min(self._spans[number][1], first.ended_ns) - first.invoked.time
         has_hung = waited_ns > _hung_ns(self._demand, first)
-        # Without a rate, no further operation comes while the clients hang.
+        # A hang counts if a waiting operation got the answer that ends the gap, so that no later one was served first.
+        # Without a rate it always counts, because no further operation comes while the clients hang.
         if has_hung and (self._ends_with_wait(number, missed) or not self._demand.has_rate):
             return missed + [first] * (MIN_MISSED - len(missed))
         return missed
@@ -311,6 +326,9 @@ class _Answers:
         - Failures at the clients of one dead node do not explain failures at other clients.
         - Failures after one fault do not explain failures after the next fault.
         - Answers that are a little slow do not explain a long silence.
+
+        For example, five failures in a row have a chance of 0.05 ** 5 in a healthy system, so they are an outage. If
+        half of the nearby operations fail too, and the run has 10 streaks, the chance is about 10 * 0.5 ** 5, or 0.3.
         """
         chances = [STRAY_CHANCE ** len(streak)]  # The probability in a healthy system.
         for reach in NEARBY_GAPS:
@@ -393,7 +411,7 @@ def _without_pause(missed: list[Call], idle_ns: int) -> list[Call]:
     pauses_ns = [later.due_ns - earlier.ended_ns for earlier, later in pairwise(missed)]
     pause_ns = max(pauses_ns, default=0)
     interval_ns = (missed[-1].due_ns - missed[0].due_ns - pause_ns) / len(missed)
-    if pause_ns <= max(idle_ns, HUNG_FACTOR * interval_ns):
+    if pause_ns <= max(idle_ns, PAUSE_INTERVALS * interval_ns):
         return missed
     cut = pauses_ns.index(pause_ns) + 1
     return _without_pause(max(missed[:cut], missed[cut:], key=len), idle_ns)

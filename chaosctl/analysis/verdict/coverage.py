@@ -169,8 +169,9 @@ def _may_fail(failure: CommandFailed, recording: Recording) -> bool:
 def _delays_may_explain_gaps(recording: Recording) -> bool:
     """Return whether a busy machine could explain a gap in coverage.
 
-    If chaosctl knows the timeouts of the system, every delay that it recorded can have changed the run. Otherwise a
-    delay explains only operations that timed out or were never sent. It does not explain why a node refused one.
+    chaosctl knows the timeouts of a pattern, so every delay that it recorded can have changed the run. For other
+    systems, a delay explains only a run without operations, or operations that timed out or were never sent. It does
+    not explain why a node refused one.
     """
     if not recording.complete:
         return False  # The interrupt is the better explanation.
@@ -203,7 +204,8 @@ def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     disk_faults = {row.name for row in applied if _needs_disk_calls(recording, row.fault)}
     any_effect = any(row.touched for row in recording.faults)
     if not recording.info.sees_messages and applied and not any_effect and not disk_faults:
-        # The nodes may share their state in a way that no partition cuts, so we advise a crash instead.
+        # The nodes may share their state in a way that no partition cuts, so we advise a crash instead. A disk fault
+        # has more exact advice, in MISSED_CALLS.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
         return
@@ -372,7 +374,7 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     """Advise how to make an operation succeed of which all these tries failed."""
     f = tries[0].invoked.f
     error = tries[0].error
-    if len(tries) < MIN_TRIES and error != "not-supported":
+    if len(tries) < MIN_TRIES and error != "not-supported":  # More tries cannot help an unsupported operation.
         return advice_for_more_operations(recording, f)
     if error in NO_REPLY_ERRORS:
         return advice_on_failures(recording, tries)

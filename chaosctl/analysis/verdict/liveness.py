@@ -101,6 +101,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     if reason := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
         return as_suspected(result, reason)
 
+    # A node with a damaged file may stay down for good, so the system has to manage without it.
     needed_nodes = set(finding.waits_for) - damaged_nodes(recording, checked_at_ns)
     down_nodes = (nodes_down_at(recording, checked_at_ns) & needed_nodes) | _servers_down(recording)
     if down_nodes:
@@ -180,6 +181,7 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, checked_at_ns: int) -
     ready_times_ns = [event.time for event in events_of(recording, ServerStarted)]
     for node in finding.waits_for:
         ready_times_ns += [downtime.ready_ns for downtime in downtimes_of(recording).get(node, ())]
+    # A start before time 0 belongs to the setup of the run, and to no fault.
     yield from (time_ns for time_ns in ready_times_ns if 0 < time_ns <= checked_at_ns)
 
 
@@ -193,7 +195,7 @@ def _servers_down(recording: Recording) -> set[str]:
 def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: int) -> int:
     """Return how much of the time since the start of a limit the system lost because the machine was busy.
 
-    If chaosctl knows the timeouts of the system, every delay that it recorded matters. Otherwise it ignores short ones.
+    chaosctl knows the timeouts of a pattern, so each recorded delay matters. For other systems it ignores short ones.
     But if chaosctl itself fell behind, short delays add up, because each request passes through chaosctl several times.
     """
     fell_behind = bool(events_of(recording, RateNotKept))

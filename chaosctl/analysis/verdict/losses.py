@@ -37,6 +37,7 @@ class Miss(NamedTuple):
 def losses_of(recording: Recording) -> list[Miss]:
     """Return each lost write with the read that shows the loss, in the order of those reads."""
     visibility = visibility_of(recording)
+    # The lost writes of a counter are a guess: its reads show how many are lost, but not which ones or when.
     if visibility.is_guess or not visibility.lost:
         return []
     kept = kept_somewhere(visibility.lost, visibility.reads)
@@ -138,6 +139,10 @@ def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
     """Return when a lost write was last there, and the read that shows that it is gone. None if no read missed it.
 
     A streak of reads that miss the write shows a loss if it includes every node, or if it is the last such streak.
+    For example, with two nodes and a write of 7 over 6:
+
+        n2 reads 6    n1 reads 7    n1 reads 6    n2 reads 6    n1 reads 8
+        stale         last there    |------- streak -------|    a newer write ends the streak, but undoes no loss
     """
     readers = {answer.call.node for answer in answers}
     holders = {write.call.node}

@@ -51,15 +51,16 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
     assert value is not None, "a missing value has no range"
     hidden, harmed = _effects(measured, recording)
     stretch = 1 + _lateness_ns(recording) / FASTEST_LINK_NS  # Late messages slow the system by up to this factor.
+    are_messages_on_time = stretch == 1
 
-    low, high = 0.0, inf
+    low, high = 0.0, inf  # If no case fits, the machine can explain any value.
     match metric.unit, metric.better:
         case "s" | "ms", "lower":
             unit_ns = NS_PER_UNIT[metric.unit]
             low, high = measured.bounds or (value, value)
             low -= harmed.time_ns / unit_ns
             high += hidden.time_ns / unit_ns
-            if isinstance(metric, LatencyP50):
+            if isinstance(metric, LatencyP50):  # All other percentiles are its subclasses.
                 # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
                 selection = slice_of(measured)
                 if measured.is_lower_bound:  # A short delay can make an operation time out.
@@ -71,12 +72,12 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
             low = value - hidden.share
             high = min(1, value * stretch + harmed.share)
         case "share", "lower":  # Late messages can cause every single conflict or stale read.
-            low = value - harmed.share if stretch == 1 else 0
+            low = value - harmed.share if are_messages_on_time else 0
             high = min(1, value + hidden.share)
         case "1/s", "higher":
             low = value * (1 - hidden.share)
             high = _extrapolated(value * stretch, harmed.share)
-        case "operations", _ if stretch == 1:
+        case "operations", _ if are_messages_on_time:  # Each harmed operation may have ended in another way.
             touched = _extrapolated(measured.samples, harmed.share) - measured.samples
             low, high = value - touched, value + touched
         case _, "lower":  # A cost, such as elections. A delay can cause any number of elections, or hide one.
@@ -92,6 +93,7 @@ def _effects(measured: MeasuredValue, recording: Recording) -> tuple[_Effect, _E
     # We assume the worst case, in which all operations that were sent late lie in this slice.
     lagged_share = sum(event.late for event in lags) / measured.samples
     late_ns = MAX_HOPS * _lateness_ns(recording)
+    # If late messages use up a tenth of the timeout, we allow for a tenth of the operations to time out.
     timed_out_share = late_ns / to_ns(recording.info.timeout)
 
     # Operations lag because of the delays, so the larger of the two effects counts, and not their sum.
@@ -120,7 +122,9 @@ def _hidden_spans(recording: Recording) -> list[Span]:
     hidden = []
     for event in events_of(recording, MachineBusy):
         for start_ns, length_ns in event.delays:
-            is_short = bool(event.timeout_key) and length_ns <= event.timeout_ns and not event.is_saturated
+            is_timeout_known = bool(event.timeout_key)
+            # On a saturated machine, a recorded delay is no single wait, but a whole time without enough CPU.
+            is_short = is_timeout_known and length_ns <= event.timeout_ns and not event.is_saturated
             surroundings = (round(start_ns - length_ns), round(start_ns + DELAY_COST * length_ns))
             if not is_short or overlapping_spans(changes, surroundings):
                 hidden.append((round(start_ns), round(start_ns + length_ns)))
@@ -172,7 +176,8 @@ def _share_within(spans: list[Span], measured: MeasuredValue, recording: Recordi
 def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
     """Return how long the slowest available operation took.
 
-    An operation that had hung for longer than this when a delay began did not fail because of the delay.
+    An operation that had hung for longer than this when a delay began did not fail because of the delay. If no
+    operation was available, the result is 1 ns, so that a span of this length is not empty.
     """
     samples = demand_of(recording).by_slice.get(selection, ())
     return max((sample.call.elapsed_ns for sample in samples if sample.is_available(selection)), default=1)

@@ -45,6 +45,9 @@ MAX_CONFLICT_SHARE = 0.1
 MIN_QUEUE = 5
 """It takes more operations than this to tell a queue from chance."""
 
+QUEUED_FACTOR = 2
+"""An operation may have waited in a queue if it takes more than this many times as long as the fastest of its kind."""
+
 MIN_GROWTH = 0.02
 """A queue grows if each second adds this many seconds to the latency, as it does with 2 % too much work."""
 
@@ -129,8 +132,9 @@ def describe_backlog(recording: Recording) -> str:
         if call.is_in_time or call.ended_ns <= fault_ns:
             continue
         # The fault may be why it was not served, so it counts only if it was already slow when the fault began.
-        if fault_ns - call.due_ns > 2 * fastest_ns[call.invoked.f]:
+        if fault_ns - call.due_ns > QUEUED_FACTOR * fastest_ns[call.invoked.f]:
             stuck_count += 1
+    # On a network that always loses messages, operations get stuck without any queue.
     if stuck_count > max(MIN_QUEUE, MAX_LATE_SHARE * len(early)) and not recording.info.setup.is_lossy:
         return f"When the first fault began, {stuck_count} of {len(early)} operations were already overdue."
 
@@ -151,17 +155,19 @@ def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
     network that always loses messages.
     """
     info = recording.info
-    if (info.sees_messages and not info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
+    is_service = not info.sees_messages
+    if not (is_service or info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
         return None
     calls = _calm_calls(recording)
     if len(calls) >= MIN_CALLS:
         unserved = [call for call in calls if not call.is_in_time]
         summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
+        # An unserved operation that has an answer got it after the timeout.
         late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
         if late_count > MAX_LATE_SHARE * len(calls):
             return OverloadReason(f"{summary} in time.", rate_advice(recording))
         # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
-        if not info.sees_messages and _best_availability(calls) < MIN_AVAILABILITY:
+        if is_service and _best_availability(calls) < MIN_AVAILABILITY:
             failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
             return OverloadReason(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
 
@@ -179,10 +185,10 @@ def _is_slowing_down(calls: list[Call]) -> bool:
     """Return whether latencies rise along a straight line, as in a growing queue. A fault makes them jump instead."""
     times_ns = [call.due_ns for call in calls]
     waits_ns = [call.latency_ns for call in calls]
-    if len(set(times_ns)) <= MIN_QUEUE or waits_ns[-1] <= 2 * min(waits_ns):
+    if len(set(times_ns)) <= MIN_QUEUE or waits_ns[-1] <= QUEUED_FACTOR * min(waits_ns):
         return False
     # Latencies that make a single jump correlate with time by at most 0.87, so we require more than 0.9. A few
-    # latencies may rise by chance, so a small sample must be even closer to a line.
+    # latencies may rise by chance, so a small sample must be even closer to a line: ten of them need 0.95.
     is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - len(calls) / 200)
     return is_straight and linear_regression(times_ns, waits_ns).slope > MIN_GROWTH
 

@@ -1,4 +1,8 @@
-"""The attempts of a trial: sends a failed request again as a real client would, and reads what has changed."""
+"""The attempts of a trial: sends a failed request again as a real client would, and reads what has changed.
+
+For example, a fault resets the connection at the COMMIT of `POST /pay`, and the client gets a 500. We read what that
+first attempt has left, and send the request again. If the customer has then paid twice, the oracle sees it in the rows.
+"""
 
 from msgspec.structs import replace
 
@@ -59,7 +63,8 @@ class Attempts:
         """Send the request again if the fault has broken it, and return what its first attempt had left."""
         harness = self._harness
         is_single_request = not (trial.race or trial.is_failover or trial.fault.is_burst)
-        if not is_single_request or trial.not_injected_reason or trial.hold.hung_s:
+        has_hung_on_stub = bool(trial.hold.hung_s)
+        if not is_single_request or trial.not_injected_reason or has_hung_on_stub:
             return FirstAttempt()
         self.may_retry = harness.reference.has_failed(self.steps[0].name, harness.answer_of(self.replies[0]))
         if not self.may_retry:
@@ -71,13 +76,15 @@ class Attempts:
         observation = await self.read()
         first_attempt = FirstAttempt(changes=None if is_undecided or observation.read_error else observation.changes)
         # One retry may not be enough, because the application's pool may hand out further dead connections.
+        # Each call of `retry` adds a reply, and sets `may_retry` anew.
         while self.may_retry and len(self.replies) <= MAX_RETRIES:
-            await self._client.clock.sleep((len(self.replies) - 1) * BACKOFF_NS)
+            retry_count = len(self.replies) - 1
+            await self._client.clock.sleep(retry_count * BACKOFF_NS)
             await self.retry(replace(trial, first_attempt=first_attempt))
         return first_attempt
 
     async def retry(self, trial: Trial) -> None:
-        """Send the request once more, and note whether another retry may follow."""
+        """Send the request once more, to the next replica. Add the reply to `replies`, and update `may_retry`."""
         reference = self._harness.reference
         step = self.steps[0]
         await self._client.wait_for_restarts()

@@ -6,6 +6,9 @@ such a timer sends is called a *tick*.
 The test is always the same: send nothing, and see what happens anyway. One such period is a *watch*. The first watch is
 short, and misses slow timers. So if a commit without any request's ID turns up later, in a reference run or a trial, it
 is a possible tick, and a longer watch tests whether it comes again.
+
+Messages are compared by their *kind*, which is a label on a link, such as "worker -> db: SELECT jobs". The background
+also sets the *work pause*: how long the application must be silent before the work of a request counts as over.
 """
 
 from collections import Counter, defaultdict
@@ -28,6 +31,9 @@ MAX_IDLE_WATCHES = 4
 
 MAX_DRAIN_NS = 180 * NS_PER_S
 """How long a program may work off a table after its start, such as a list of migrations."""
+
+DRAINED_AFTER_WATCHES = 2
+"""A table counts as worked off if it was not drained any further in this many watches in a row."""
 
 MAX_PERIOD_NS = 65 * NS_PER_S
 """How long the next tick of a timer is waited for at most. Many run once a minute."""
@@ -129,7 +135,8 @@ class Background:
         return True
 
     def _learn_pause(self, least_ns: int) -> None:
-        seen_ns = round(PAUSE_FACTOR * self._work_pause_ns())
+        """Raise the work pause to `least_ns`, and above the longest silence that we have seen during work."""
+        seen_ns = round(PAUSE_FACTOR * self._longest_silence_in_work_ns())
         self._harness.work_pause_ns = max(self._harness.work_pause_ns, least_ns, seen_ns)
         self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
 
@@ -139,14 +146,16 @@ class Background:
         These are the commits that carry no request's ID, and are not yet known as background.
         """
         client = self._client
+        # A COMMIT names no table, so we collect the writes of each transaction up to there.
         written: defaultdict[tuple[int, int], set[str]] = defaultdict(set)
         ticks: dict[MessageKind, set[str]] = {}
         for message in messages:
-            names = written[message.connection, message.exchange]
-            names.update(map(client.name_of, message.writes))
+            transaction = message.connection, message.exchange
+            written[transaction].update(map(client.name_of, message.writes))
             if message.commits and not (message.is_answer or message.ids or client.is_background(message)):
                 kind = client.kind_of(message)
-                ticks.setdefault(kind, set()).update(names or [kind.dest])
+                names = written[transaction] or {kind.dest}  # A call to a stub is known by the name of the stub.
+                ticks.setdefault(kind, set()).update(names)
         return ticks
 
     def untested_ticks(self, wrong_tables: list[str]) -> set[MessageKind]:
@@ -176,7 +185,7 @@ class Background:
         self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
 
     async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> IdleActivity:
-        """Watch until each of these kinds has come, or else for the whole time."""
+        """Watch until each of these kinds has come, or until the timeout. Without kinds, watch for the whole time."""
         harness, client = self._harness, self._client
         await harness.watcher.begin(set())
         since_ns = self._clock.now_ns()
@@ -196,8 +205,8 @@ class Background:
         The kinds of messages in `kinds_of_requests` do not become background, because requests cause them too.
         """
         kind_of = self._client.kind_of
-        exchanges = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
-        messages = [each for each in watch.messages if (each.connection, each.exchange) in exchanges]
+        transactions = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
+        messages = [each for each in watch.messages if (each.connection, each.exchange) in transactions]
         written = set().union(*self.possible_ticks(messages).values())
         of_timers = IdleActivity(
             messages=[each for each in messages if kind_of(each) not in kinds_of_requests],
@@ -207,6 +216,7 @@ class Background:
         self._learn(of_timers)
 
     def _learn(self, watch: IdleActivity) -> None:
+        """Make all of a watch background: the client gets its kinds of messages, and the warm-up its tables."""
         client, warm_up = self._client, self._warm_up
         client.background_kinds.update(map(client.kind_of, watch.messages))
         warm_up.idle_changes += watch.changes
@@ -222,10 +232,12 @@ class Background:
 
         The work counts as over if a watch is quiet, or changes the same tables as the watch before it. If a table only
         loses rows in two watches, a program is working it off, and we first wait for the end of that work.
+
+        This also sets `_is_idle_at_once`, which says that no watch has shown late work.
         """
         services = self._client.system.services.values()
-        # A worker is a program that keeps running and serves no requests.
-        has_worker = any(not (table.kind or table.once or table.ready or table.endpoints) for table in services)
+        # A worker is no server (`kind`), keeps running (not `once`), and serves no requests (`ready`, `endpoints`).
+        has_worker = any(not (each.kind or each.once or each.ready or each.endpoints) for each in services)
         settle_ns = self._harness.application.settle_ns  # A worker's task may be silent for that long.
         length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
@@ -257,10 +269,10 @@ class Background:
         while True:
             watch = await self.watch_for(set(), length_ns)
             calm_count = 0 if tables & watch.drained_tables else calm_count + 1
-            if calm_count > 1 or self._clock.now_ns() > MAX_DRAIN_NS:
+            if calm_count >= DRAINED_AFTER_WATCHES or self._clock.now_ns() > MAX_DRAIN_NS:
                 return watch
 
-    def _work_pause_ns(self) -> int:
+    def _longest_silence_in_work_ns(self) -> int:
         """Return the longest silence in the work that went on after the last answer to a client.
 
         The first silence begins at the last commit, because a scenario that reads meanwhile does not end it.

@@ -9,6 +9,8 @@ This module finds the old and the new version of each row. The `Flattener` of `r
 into a `Change`, which has a *cell* for each column or JSON path that differs.
 
 A server sends its tables in numbered *parts*. After the first reading, it sends only the parts that have changed.
+Redis looks like a table too, with one row for each key. Its column "key" has the name, and "expires" has the expiry in
+seconds since 1970, or 0 if the key never expires.
 """
 
 import re
@@ -136,7 +138,7 @@ class ChangeWatcher:
             if service not in self._redises:
                 rows = list(_with_updates(rows, server.layouts, flattener))
             changes += self._changed_rows(service, rows, flattener)
-        return [self._with_newest_rows(change) for change in changes if change]
+        return [self._mark_cursors(change) for change in changes if change]
 
     def new_times_s(self) -> dict[tuple[str, str], float]:
         """Return the new times in the last reading, by table and path. They include the expiry of each new key."""
@@ -192,6 +194,7 @@ class ChangeWatcher:
                     self.too_large.update(reading.too_large)
                     self.hidden.update(reading.hidden)
                     server.update(reading)
+                    # While a request is under test, keep each version of its rows, to see states such as "trying".
                     rows = islice(server.changed_rows(), MAX_CHANGES) if self._own_ids else ()
                     self.stages.add((self._row_name(service, table, new), new) for table, _old, new in rows if new)
                     break
@@ -210,6 +213,7 @@ class ChangeWatcher:
                 yield flattener.change("effect", name, {"id": listed}, None)
 
     def _changed_rows(self, service: str, rows: list[_ChangedRow], flattener: Flattener) -> Iterator[Change | None]:
+        """Yield the change of each row, or None where nothing differs except for times such as `updated_at`."""
         new_keys = self._note_new_keys(service, rows)
         fields = self._fields_of_requests(flattener) if rows and service not in self._redises else {}
         for table, old, new in rows:
@@ -239,12 +243,16 @@ class ChangeWatcher:
         return Change(**{name: copy(value) for name, value in msgspec.structs.asdict(change).items()})
 
     def _fields_of_requests(self, flattener: Flattener) -> dict[str, set[str]]:
-        """Return for each value in the requests since `begin` the fields that have it."""
+        """Return for each value in the requests since `begin` the fields that have it.
+
+        For `POST /orders/17?note=17`, the value "17" has the fields "path (part 2)" and "query.note".
+        """
         fields = defaultdict(set)
         for http in filter(None, (request.http for request in self._client.sent)):
             path, _, query = http.target.partition("?")
             parts: dict[str, object] = {f"path (part {n})": unquote(part) for n, part in enumerate(path.split("/"))}
             parts |= {"query": dict(parse_qsl(query)), "body": _parsed_body(http.body)}
+            # Without `all_ids`, an ID does not become "<id>", so it still equals the ID in a row.
             for name, cell in replace(flattener, all_ids=()).cells(parts).items():
                 fields[_as_text(cell)].add(name)
         return fields
@@ -267,7 +275,7 @@ class ChangeWatcher:
                 self._newest_keys[table] = max(key, self._newest_keys.get(table, key))
         return {(table, str(key)) for table, key in keys}
 
-    def _with_newest_rows(self, change: Change) -> Change:
+    def _mark_cursors(self, change: Change) -> Change:
         """Fill in `change.newest_of`, and return the change.
 
         A number that has changed to the key of a table's newest row may be a cursor, with which a program notes how far
@@ -291,7 +299,7 @@ class ChangeWatcher:
         expires_s = float(str(row["expires"]))
         old_s = float(str(old["expires"])) if old else expires_s
         is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # Rounding may move it back by up to a second.
-        if old:
+        if old:  # If the key was only renewed, both versions get the new expiry, so that they do not differ in it.
             old = {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
         if new:
             new = {**new, "expires": _expiry(expires_s)}
@@ -300,12 +308,13 @@ class ChangeWatcher:
             change.expires = bool(expires_s)
             soon_s = max(self._start_s + FLEETING_S, time.time())
             change.is_fleeting = 0 < old_s < soon_s and 0 < expires_s < soon_s
-            change.cells.pop("key", None)
+            change.cells.pop("key", None)  # The name is in `change.table` already.
         return change
 
     def _calls(self, flattener: Flattener) -> Iterator[Change | None]:
         """Yield the calls that may change something, have reached a stub, and were not refused."""
         messages = self._stub_messages
+        # A call and its answer share a connection, and the number of their exchange on it.
         refused = {(each.connection, each.exchange) for each in messages if each.label.startswith(AnswerKind.ERROR)}
         for call in messages:
             is_served = call.is_delivered and (call.connection, call.exchange) not in refused
@@ -318,6 +327,7 @@ class ChangeWatcher:
         change = flattener.change("mail" if label == SMTP_MESSAGE else "call", stub, None, {"body": body})
         assert change, "a new row is a change"
         change.cells[CALL_LABEL] = None, label
+        # A call is foreign if it has only IDs of earlier requests, and settled if their work should have been over.
         change.is_foreign = bool(call.ids) and call.ids.isdisjoint(self._own_ids) and call.ids <= self._client.ids
         change.is_settled = change.is_foreign and call.ids.isdisjoint(self.unsettled_ids)
         change.idempotency_key = call.idempotency_key
@@ -345,7 +355,7 @@ def _mark_foreign_keys(change: Change, layout: TableRows, row: Row, new_keys: se
             before, after = map(_as_reference, change.cells[column])
             is_new = (bare_name(target), str(row[column])) in new_keys
             change.cells[column] = before, NEW_ROW if is_new else after
-            change.cells.pop(f"{column}.step", None)
+            change.cells.pop(f"{column}.step", None)  # That cell says by how much a number inside a text has risen.
 
 
 def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict[str, set[str]]) -> dict[str, str]:
@@ -407,6 +417,7 @@ class _Server:
 
     def update(self, reading: TablesReading) -> None:
         self.token = reading.token
+        # A part that a whole reading lacks has lost its rows. A part that any other reading lacks is unchanged.
         new_parts: _Parts = {place: [] for place in self.parts} if reading.is_whole else {}
         for name, table in reading.tables.items():
             self.layouts[name] = msgspec.structs.replace(table, parts={})

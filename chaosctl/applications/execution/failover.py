@@ -84,7 +84,9 @@ class Failover:
         if self._hits_active:
             self._fail(held.source if held.source in self._nodes else held.dest)
             await self._wait_for_takeover(held)
-        elif self.fault.by != "isolation":  # A program that starts may claim the lease, or all unfinished jobs.
+        elif self.fault.by != "isolation":
+            # Bring the standby back, because a program that starts may claim the lease, or all unfinished jobs. An
+            # isolated standby stays isolated, because it may lead only while its errors last.
             self.end()
             await self._wait_for_message()
         await self._let_work_end()
@@ -107,7 +109,7 @@ class Failover:
         def is_silent() -> bool:
             return all(each.source != self._node for each in self._client.messages_since(self._back_ns))
 
-        if self._node:
+        if self._node:  # Otherwise no replica has failed, as in a follow-up.
             await self._client.wait_for_restarts()
             left_ns = self._back_ns + self._harness.application.settle_ns - self._clock.now_ns()
             await self._clock.wait_while(is_silent, timeout_ns=left_ns)
@@ -118,6 +120,7 @@ class Failover:
         await self._client.wait_for_quiet(quiet_ns)
 
     async def _fail_standby(self, node: str) -> None:
+        """Fail a standby. It needs no isolation if a single error already makes it act as the leader."""
         if self.fault.by != "isolation":
             self._fail(node)
         elif await self._leads_after_one_error(node):
@@ -152,19 +155,23 @@ class Failover:
         self._node = node
         self._failed_ns = self._back_ns = self._clock.now_ns()
         self.absence = Absence(node=node)
-        keys: dict[str, object] = {"when": None, "target": node}
+        keys: dict[str, object] = {"when": None, "target": node}  # Strike this node now, without a trigger.
         # Isolate the replica only from the servers that hold its lease. If it could not reach its other servers either,
         # it could do no harm as a false leader.
         if self.fault.by == "isolation":
             keys |= {"target": None, "source": node, "dest": self.replicas.lease_servers(self._service) or None}
-        if not self._failure:
+        if not self._failure:  # For a crash of the active replica, `begin` has added the fault already.
             self._failure = self._add(self.fault.injected().model_copy(update=keys))
 
     def _add(self, fault: Fault) -> PlannedFault:
         return self.schedule.add(fault.model_copy(update={"name": self.trial.name}))
 
     async def _wait_for_takeover(self, held: LabelledMessage) -> None:
-        """Wait until another replica does the request's work, or polls as only the active one does."""
+        """Wait until another replica does the request's work, or polls as only the active one does.
+
+        `absence` gets the time that this took. If no replica takes over, the lease may simply be longer than our wait,
+        so `absence` gets the time that the lease had left at the failure.
+        """
         client = self._client
         application = self._harness.application
         warm_up = self._harness.reference.warm_up

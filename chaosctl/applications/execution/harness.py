@@ -58,9 +58,12 @@ class ObservedRun(NamedTuple):
     replies: list[Reply]
     changes: list[Change]
     first_changes: list[Change]
+    """For two different steps: the changes of the first alone."""
     messages: list[LabelledMessage]
     has_stages: bool = False
+    """Whether the servers were also read between the commits."""
     lacks_effect: bool = False
+    """Whether a declared effect was still missing when we stopped waiting for it."""
 
 
 class WaitingIterations(NamedTuple):
@@ -88,6 +91,8 @@ class WaitingIterations(NamedTuple):
         for playback, own in zip(self.playbacks, sent_by_user, strict=True):
             first, last = own[0], own[-1]
             first.request.respond(first.reply.response)
+            # If a step was sent twice, the scenario gets only the first reply. It gets that of a later step when it
+            # comes to that step.
             raced = None if last.step is first.step else last
             if not await playback.finish(after=first.step, raced=raced) and playback.iteration:
                 return playback.iteration.last_output()
@@ -176,7 +181,7 @@ class Harness:
                 break
         first = run.replies[0]
         # The first request must get its usual status, unless we have reversed the order of the scenario.
-        if first.status != steps[0].status and steps[0].number <= steps[-1].number:
+        if first.status != steps[0].status and _follow_scenario(steps):
             raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
         return run
 
@@ -214,7 +219,10 @@ class Harness:
     async def observe(
         self, steps: Sequence[ScenarioStep], requests: list[ScenarioRequest], *, answers_at_once: bool = False
     ) -> ObservedRun:
-        """Send requests one after the other, to one replica after the other, and wait for the work of each."""
+        """Send requests one after the other, to one replica after the other, and wait for the work of each.
+
+        With `answers_at_once`, the scenario gets the first reply before that wait. Otherwise it is left waiting.
+        """
         since_ns = await self.begin_run(requests)
         replies, runs = [], []
         for replica, (step, request) in enumerate(zip(steps, requests, strict=True)):
@@ -223,7 +231,7 @@ class Harness:
             if answers_at_once:
                 request.respond(replies[0].response)
             is_first_of_its_user = replica == 0 or request.key != requests[0].key
-            is_in_order = steps[0].number <= steps[-1].number and is_first_of_its_user
+            is_in_order = _follow_scenario(steps) and is_first_of_its_user
             await self._wait_for_messages(step, steps, sent_ns, is_in_order=is_in_order)
             runs.append(await self.read_run(replies, since_ns))
         has_two_steps = steps[0] is not steps[-1]
@@ -256,15 +264,16 @@ class Harness:
         messages to wait for. Otherwise we can only wait for silence, and do so for longer if a worker may have a job.
         """
         client = self.client
-        if step.quiet_ns and is_in_order:
+        if step.is_learned and is_in_order:
             await client.wait_for_messages(sent_ns, step.work)
             await client.wait_for_quiet(step.quiet_ns)
+            # In a run of two steps, work that is still missing gets the longer wait below too.
             if len(steps) == 1 or not client.missing_since(sent_ns, step.work):
                 return
         await client.wait_for_quiet()
         has_committed = any(message.commits for message in client.activity_since(sent_ns))
         may_have_written = has_committed or not step.is_safe
-        may_work_later = any(each.is_async or not each.quiet_ns for each in steps)
+        may_work_later = any(each.is_async or not each.is_learned for each in steps)
         if may_have_written and may_work_later:
             await client.wait_for_quiet(max(self.work_pause_ns, step.quiet_ns))
 
@@ -315,6 +324,11 @@ class Harness:
             digest=self.redactor.digest(repr(sorted((path, str(cell)) for path, cell in cells.items()))),
             is_error=reply.is_error,
         )
+
+
+def _follow_scenario(steps: Sequence[ScenarioStep]) -> bool:
+    """Return whether one or two steps are in the order in which the scenario sends them."""
+    return steps[0].number <= steps[-1].number
 
 
 def _predicted(

@@ -15,7 +15,8 @@ call that undoes the payment. Only then does the original call arrive. The hold 
 awaited event does not come, the result says why in `not_outlasted`.
 
 A *sweeper* is a periodic job that looks for unfinished rows. A broker *checks back* when it asks a producer what has
-become of a transaction.
+become of a transaction. An *exchange* is a call with its answer, or a whole transaction. A message is *abandoned* if
+the caller has closed its connection without waiting any longer. The *usual* messages are those of the reference runs.
 """
 
 from collections.abc import Callable
@@ -35,6 +36,9 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_HELD_RETRIES = 4
 
+PATIENCE_WAIT_LIMITS = 4
+"""A hold may outlast `recovery_timeout` by about this many wait limits, while it waits for a second request."""
+
 EXPIRY_MARGIN_NS = NS_PER_S
 """How long we wait beyond the expiry of a lock, because a program may compare times in whole seconds."""
 
@@ -52,13 +56,15 @@ class Hold:
         self._client = harness.client
         self._clock = harness.client.clock
         self._timeout_ns = harness.application.timeout_ns
-        self._given_up_ns = 0
+        self._given_up_ns = 0  # Since when `_is_forgotten` has seen the caller give up, or 0.
+        # The waits below fill in these fields of the `HoldResult`.
         self._held_s = self._hung_s = 0.0
         self._not_outlasted = self._expired_lock = self._timed_out_call = ""
         self._has_stale_write = False
         self._request = harness.reference.warm_up.request(step.name)
         is_patient = trial.until and (trial.race or trial.until == "timer")
-        self.patience_s = (self._timeout_ns + 4 * self._client.wait_limit_ns) / NS_PER_S if is_patient else 0
+        longest_hold_ns = self._timeout_ns + PATIENCE_WAIT_LIMITS * self._client.wait_limit_ns
+        self.patience_s = longest_hold_ns / NS_PER_S if is_patient else 0
         """How much longer than usual the clients wait for their answers.
 
         If a client gave up during the hold, a lost update would look like an ordinary failed request.
@@ -106,7 +112,7 @@ class Hold:
         elif messages:
             held = messages[0]
             earlier = [each for each in self._client.activity_since(self._since_ns) if each.id < held.id]
-            calls = [each for each in earlier if each.is_refusable]
+            calls = [each for each in earlier if each.is_refusable]  # The requests over HTTP, and the mails.
             self._timed_out_call = next((each.label for each in (*calls, held) if each.is_abandoned), "")
         self.is_released.set()
 
@@ -125,6 +131,7 @@ class Hold:
         if calls and not self.messages()[0].is_delivered:
             self._not_outlasted = "its connection had ended, so it could not be delivered"
         elif self._trial.until == "timer" and not calls:
+            # We have held the answer with which a thread has claimed a job.
             # The rows look final if another thread has done the job, so give the held thread time to repeat it.
             await self._clock.sleep(self._harness.work_pause_ns)
 
@@ -174,7 +181,8 @@ class Hold:
                 message.faults |= messages[0].faults
 
         with self._client.watching(hold_extension):
-            await self._clock.sleep((to_ns(lock.lasts_s) or self._timeout_ns) + EXPIRY_MARGIN_NS)
+            lasts_ns = to_ns(lock.lasts_s) or self._timeout_ns  # If its length is unknown, wait as long as we may.
+            await self._clock.sleep(lasts_ns + EXPIRY_MARGIN_NS)
         has_expired.set()
         self._expired_lock = lock.name
 
@@ -281,7 +289,8 @@ class Hold:
         caller = client.service_of(held.source)
         commits_of_caller = [each for each in self._request.messages if each.source == caller and is_commit(each)]
         has_client_left = bool(self._replies) and not self._replies[0].response
-        return len(commits_of_caller) == 1 and has_client_left
+        only_passes_on = len(commits_of_caller) == 1  # That one is the held call.
+        return only_passes_on and has_client_left
 
     def _hold_retry(self, message: LabelledMessage, held: LabelledMessage) -> None:
         """Hold `message` too if it is a retry of the held call, so that the caller runs out of retries.
@@ -291,6 +300,7 @@ class Hold:
         if self._trial.until != "compensation" or self._client.kind_of(message) != self._client.kind_of(held):
             return
         has_time = message.time_ns - held.time_ns < self._timeout_ns // 2
+        # While the caller still waits, a call with another body is other work, and no retry.
         is_retry = held.is_abandoned or message.body == held.body
         if has_time and is_retry and len(self.messages()) <= MAX_HELD_RETRIES:
             message.hold = held.hold
@@ -299,7 +309,8 @@ class Hold:
     def _has_given_up(self) -> bool:
         """Return whether the caller has closed its connection, or has answered its client without this call.
 
-        The latter counts because the connection stays open with gRPC or `Promise.race`.
+        The latter counts because the connection stays open with gRPC or `Promise.race`. It does not count for a call in
+        the background, for which the answer to the client never waits.
         """
         held = self.messages()
         is_awaited = self._client.kind_of(held[0]) not in self._step.background_work
@@ -330,7 +341,10 @@ class Hold:
         return False
 
     def _is_forgotten(self) -> bool:
-        """Return whether the caller has given up, and no recovery job is in sight that could find its work."""
+        """Return whether the caller has given up, and no recovery job is in sight that could find its work.
+
+        That must have been so during a long silence, which counts from the first call of this method that saw it.
+        """
         client = self._client
         written = {name for each in client.activity_since(self._since_ns) for name in each.writes}
         if not (self._has_given_up() and written.isdisjoint(self._harness.reference.warm_up.polled)):

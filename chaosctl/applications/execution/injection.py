@@ -60,6 +60,7 @@ class Injector:
         await self._attempts.begin()
         self._planned = await failover.begin() if failover else self._schedule.add(fault)
         self._hold = Hold(trial, self._steps[0], self._harness, self._attempts.since_ns, self._replies)
+        # In a race or with `until`, the fault keeps its message back until `_release`.
         self._planned.hold = self._hold.is_released.wait if trial.race or trial.until else None
 
         overlap = _Overlap(is_serialized=False, second_messages=[])
@@ -102,7 +103,7 @@ class Injector:
             self._replies.append(await self._client.send(request))
             await self._wait_for_trigger()
         for _ in range(self._planned.fault.extra_requests()):
-            if self._planned.active_count:
+            if self._planned.active_count:  # The burst is not over yet.
                 await self._client.send(request)
         await self._clock.wait_while(self._schedule.is_busy)
         await self._client.wait_for_restarts()
@@ -173,9 +174,9 @@ class Injector:
             # The first request is held. Its lock may now expire, or another replica may take over.
             stalled_ns = self._clock.now_ns()
             await self._hold.outlast_lock()
-            held = self._hold.messages()[:1]
+            held = next(iter(self._hold.messages()), None)
             if failover and held:
-                await failover.during_hold(held[0])
+                await failover.during_hold(held)
             of_rivals = _of_other_nodes(held, self._client.activity_since(stalled_ns))
 
             second_sent_ns = self._clock.now_ns()
@@ -195,6 +196,8 @@ class Injector:
 
         later = self._client.activity_since(released_ns)
         is_serialized = self._has_begun and not (has_overtaken or _reads_next(held, later))
+        # If the second request was answered only after the release, `later` mixes the messages of both requests.
+        # Otherwise it has those of the first, and shows whether its late writes were accepted.
         if SECOND in replies and replies[SECOND].row.time > released_ns:
             during_hold += _rest_of_second(during_hold, later, replies[SECOND])
         else:
@@ -212,7 +215,7 @@ class Injector:
             silence_ns = min(client.silence_ns(), self._clock.now_ns() - since_ns)
             last = client.last_activity
             if last and last.time_ns > since_ns:
-                is_behind_held_message = last.connection and not last.is_delivered
+                is_behind_held_message = _is_between_services(last) and not last.is_delivered
                 # A server that has been asked and has not answered may wait for a lock that the first request has.
                 waits_for_server = not last.is_answer and client.is_server(client.kind_of(last).dest)
                 if is_behind_held_message or waits_for_server:
@@ -224,34 +227,43 @@ class Injector:
         await self._clock.wait_while(may_still_run, timeout_ns=client.wait_limit_ns)
 
 
-def _of_other_nodes(held: list[LabelledMessage], messages: list[LabelledMessage]) -> list[LabelledMessage]:
+def _is_between_services(message: LabelledMessage) -> bool:
+    return bool(message.connection)  # The messages to and from clients have no connection number.
+
+
+def _of_other_nodes(held: LabelledMessage | None, messages: list[LabelledMessage]) -> list[LabelledMessage]:
     """Return the messages that do not involve the node which the hold has stalled.
 
-    They show whether another replica takes over the job of that node. `held` has the held message, or is empty.
+    They show whether another replica takes over the job of that node. `held` is None if no message was held.
     """
-    stalled = {each.dest if each.is_answer else each.source for each in held}
-    return [each for each in messages if stalled.isdisjoint([each.source, each.dest])]
+    if held is None:
+        return messages
+    stalled = held.dest if held.is_answer else held.source
+    return [each for each in messages if stalled not in (each.source, each.dest)]
 
 
-def _has_overtaken(held: list[LabelledMessage], during_hold: list[LabelledMessage], *, is_answered: bool) -> bool:
+def _has_overtaken(held: LabelledMessage | None, during_hold: list[LabelledMessage], *, is_answered: bool) -> bool:
     """Return whether the second request of a race has made progress while the first was held.
 
     Call this before the release, because it depends on which messages are not yet delivered.
     """
-    has_run = is_answered or any(each.connection and each.is_delivered for each in during_hold)
-    # On a shared connection, a write of the second request cannot overtake the one that is held.
-    blocked = {each.connection for each in held}
-    stuck = [each for each in during_hold if each.connection in blocked and not (each.is_delivered or each.hold)]
+    has_run = is_answered or any(_is_between_services(each) and each.is_delivered for each in during_hold)
+    if held is None:
+        return has_run
+    # On a shared connection, a write of the second request cannot overtake the one that is held. An answer that is
+    # stuck there does not matter, because its call has reached the server.
+    on_connection = [each for each in during_hold if each.connection == held.connection]
+    stuck = [each for each in on_connection if not (each.is_delivered or each.hold)]
     return has_run and all(each.is_answer for each in stuck)
 
 
-def _reads_next(held: list[LabelledMessage], later: list[LabelledMessage]) -> bool:
+def _reads_next(held: LabelledMessage | None, later: list[LabelledMessage]) -> bool:
     """Return whether an answer was held, and the first message after its release is a read.
 
     We take this as a sign that the two requests share a connection, and that the second request has got its turn. The
     requests have then overlapped after all.
     """
-    if not later or not any(each.is_answer for each in held):
+    if not later or held is None or not held.is_answer:
         return False
     return bool(later[0].reads) and not later[0].writes
 
@@ -264,5 +276,5 @@ def _rest_of_second(
     We recognize these messages by the connections that the second request used during the hold. The first request can
     get such a connection only after the second request has freed it.
     """
-    connections = {message.connection for message in during_hold if message.connection}
+    connections = {message.connection for message in during_hold if _is_between_services(message)}
     return [each for each in later if each.connection in connections or each.dest == reply.row.client]

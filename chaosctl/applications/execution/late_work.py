@@ -55,9 +55,9 @@ class LateWork:
         # What the last look has shown.
         self._observation = Observation()
         self._waiting = Waiting()
-        self._reason = Wait()
+        self._reason = Wait()  # Why the oracle wants to wait. If its `cause` is empty, the changes look final.
         self._cause = ""
-        self._while_stuck = Observation()
+        self._while_stuck = Observation()  # The last reading of a wait that ended with work missing and pending.
 
     async def run(self, recovery: Recovery) -> tuple[Observation, Waiting]:
         """Return the last reading, and how the wait has ended. `recovery` restarts programs that seem stuck."""
@@ -96,7 +96,10 @@ class LateWork:
         return []
 
     async def _look(self, timeout_ns: int) -> Unfinished | None:
-        """Read the trial's changes. Return None if the wait is over, and else how long they may stay as they are."""
+        """Read the trial's changes. Return None if the wait is over, and else how long they may stay as they are.
+
+        Each look also replaces `_observation`, `_reason` and `_waiting`, from which the other methods decide.
+        """
         harness = self.harness
         await self._retry_if_due()
         await harness.client.wait_for_quiet(max(step.quiet_ns for step in self.attempts.steps))
@@ -108,10 +111,11 @@ class LateWork:
         so_far = replace(self.trial, observation=self._observation, waiting=replace(self._waiting, in_doubt=in_doubt))
         advice = next_step(so_far, harness.reference, may_wait=True)
         self._reason = advice if isinstance(advice, Wait) else Wait()  # The oracle does not see the backlog.
-        if not self._expect.pending:
+        if not self._expect.pending:  # The file does not say how to count jobs, so we add the oracle's guess.
             backlog |= dict.fromkeys(self._reason.unfinished_jobs, 1)
         pending = self._observation.read_error or next(self._signs_of_pending_work(backlog), "")
 
+        # A two-phase commit that is in doubt has had its whole wait already, in `branches.wait`.
         is_over = bool(in_doubt) or not (self._reason.cause or pending)
         lacks_reference = not is_over and self._may_differ_by_leader()
         if is_over or lacks_reference:
@@ -141,7 +145,7 @@ class LateWork:
 
     def _patience_ns(self, timeout_ns: int) -> int:
         """Return how long nothing must change before the wait ends, by the table at the top of this module."""
-        if self._waiting.is_cut_short:
+        if self._waiting.is_cut_short:  # Wait only for a worker's next poll, and for last messages such as an ack.
             return self.harness.work_pause_ns + AFTERMATH_NS if self._is_async else AFTERMATH_NS
         if self._reason.is_work_missing and self._expect.deadline:
             return to_ns(self._expect.deadline)

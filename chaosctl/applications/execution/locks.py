@@ -106,18 +106,24 @@ def _enclosed_writes(messages: list[UsualMessage], queues: set[str]) -> Iterator
 
 
 def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator[_Write]:
+    """Yield the enclosed writes among the calls of one program.
+
+    In the example at the top, `lock:*` is `committed` after the SET. The DEL writes it again, so it is `around` the
+    UPDATE, which we yield.
+    """
     committed: set[str] = set()
-    written: defaultdict[int, set[str]] = defaultdict(set)
+    written: defaultdict[int, set[str]] = defaultdict(set)  # By `exchange`, which is the number of the transaction.
     has_read = False
     for position, call in enumerate(calls):
         if not (call.writes or call.commits):
-            has_read |= bool(call.reads) or call.is_refusable
+            has_read |= bool(call.reads) or call.is_refusable  # A request over HTTP may fetch data too.
             continue
         around = committed & {name for later in calls[position:] for name in later.writes}
         # Skip a write to the Redis lock itself, which only sets its expiry or takes it on another server. A write in
         # SQL is never skipped for this reason, because one row may have both the lease and the data.
         is_lock_itself = not call.is_sql and set(call.writes) == around
-        if around and not (is_lock_itself or written[call.exchange]):
+        is_first_of_transaction = not written[call.exchange]
+        if around and is_first_of_transaction and not is_lock_itself:
             yield _Write(call, around, has_read)
         has_read = False
         written[call.exchange].update(call.writes)
@@ -133,6 +139,7 @@ async def _read_before(
     Returns those readings by the position in `writes`, and a last reading from after the request.
     """
     client, watcher = harness.client, harness.watcher
+    # We recognize a write as the nth message with its label on its link.
     places = [(each.source, each.dest, each.label, each.nth) for each, _, _ in writes]
     readings: dict[int, _Reading] = {}
     written_s: dict[str, float] = {}
@@ -211,7 +218,7 @@ def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
     lock's flag. It counts as an amount only if another number in the table falls by 1.
     """
     rows = [each for each in (*held.changes, *end.changes) if each.table == table]
-    is_one_taken = any(row.step_at(path) == -1 for row in rows for path in row.cells)
+    is_one_taken = any(row.step_at(path) == -1 for row in rows for path in row.cells)  # A step is new minus old.
     paths = set()
     for row in rows:
         for path, (old, new) in row.cells.items():
@@ -228,6 +235,9 @@ def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[
     earlier holder. We look for a number that has risen by 1 before the guarded write. It must be in the lock, or in a
     table that changes afterwards, or be copied into another table.
 
+    For example, a request raises `locks.epoch` from 6 to 7 as it takes the lock. If it also writes 7 into
+    `accounts.epoch` before it changes the balance there, we yield both cells.
+
     We find the guarded tables from the data and not from the traffic, because another program may do the write.
     """
     so_far = [(row.table, row.cells) for row in held.changes]
@@ -239,7 +249,8 @@ def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[
     for row in rows:
         is_near = row.table in guarded or is_among(row.table, [lock.name])
         for path, (_old, new) in row.cells.items():
-            if row.step_at(path) == 1 and (is_near or _cells_with(new, row, end.changes)):
+            has_risen_by_one = row.step_at(path) == 1
+            if has_risen_by_one and (is_near or _cells_with(new, row, end.changes)):
                 yield row.table, path
                 yield from _cells_with(new, row, [each for each in rows if each.table in guarded])
 

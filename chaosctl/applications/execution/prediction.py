@@ -57,7 +57,7 @@ _ALPHANUMERIC_WORD = re.compile(r"[A-Za-z0-9]+")
 _TOKEN = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f-]{21}|(?<![A-Za-z0-9])(?!\d+\b)[0-9a-f]{8,32}\b")
 """A UUID, or random hexadecimal digits."""
 _TIME = re.compile(r"(?:\d{4}-\d\d-\d\d.)?\d\d(?:(?::|%3A)\d\d){1,2}(\.\d*[1-9])?[.0]*Z?|\b[12]\d{9}\b(\.\d*[1-9])?")
-"""Such as 2025-01-31T12:00:00Z, 12:00, or seconds since 1970."""
+"""Such as 2025-01-31T12:00:00Z, 12:00, or seconds since 1970. The groups capture a fraction of a second, if any."""
 _BASIC_LOGIN = re.compile(r"Basic ((?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?)")
 _FIELDS_IN_TEXT = (
     re.compile(r'name="([^"]{1,100})"[^>]{0,300}?(?:value|content)="([^"]*)"'),
@@ -147,7 +147,7 @@ def learn(transcripts: Sequence[Transcript], step: int, later: int) -> Template:
             texts = [_marked(text, place, value, len(places)) for text, value in zip(texts, values, strict=True)]
             places.append(place)
     _require_free(texts, sources, transcripts)
-    _require_unanswered(texts, transcripts, step, later)
+    _require_no_ids_from_answers(texts, transcripts, step, later)
     return Template(later, places, texts)
 
 
@@ -191,7 +191,7 @@ def _find_place(source: _Source, values: _Column, texts: _Column) -> _Place | No
             return _Place(source, encode, "", is_certain)
         for context in _contexts(encoded[0], texts[0]):
             counts = {len(_pattern(context, value).findall(text)) for text, value in zip(texts, encoded, strict=True)}
-            if len(counts) == 1 and counts != {0}:
+            if len(counts) == 1 and counts != {0}:  # Each request has its value there, and equally often.
                 return _Place(source, encode, context, is_certain)
     return None
 
@@ -245,21 +245,25 @@ def _require_free(texts: _Column, sources: dict[_Source, _Column], transcripts: 
         looked_up.append(values)
 
 
-def _require_unanswered(texts: _Column, transcripts: Sequence[Transcript], step: int, later: int) -> None:
+def _require_no_ids_from_answers(texts: _Column, transcripts: Sequence[Transcript], step: int, later: int) -> None:
     """Raise Unpredictable if the texts still have something like an ID that came from an earlier answer.
 
     `_require_free` finds only values that are in the same field each time. This function searches the whole answers for
     long words with digits, and for numbers that rise from one iteration to the next.
+
+    For example, a scenario gets a growing list of orders, and pays the last one. Three iterations pay 17, 18 and 19,
+    each from another field of the answer. These numbers rise, so they may be IDs.
     """
     words = list(map(_words_with_digits, texts))
     constant = set(words[0]).intersection(*words)
-    left = [[word for word in each if word not in constant] for each in words]
+    varying = [[word for word in each if word not in constant] for each in words]
     for number in sorted(each for each in transcripts[0].exchanges if each < later):
         taken = [
             _first_seen_in_answer(own_words, transcript, number)
-            for own_words, transcript in zip(left, transcripts, strict=True)
+            for own_words, transcript in zip(varying, transcripts, strict=True)
         ]
-        if any(map(_may_be_ids, zip(*taken, strict=False))):
+        columns = zip(*taken, strict=False)  # The first such word of each iteration, then the second, and so on.
+        if any(map(_may_be_ids, columns)):
             if number < step:
                 raise Unpredictable("chaosctl cannot tell which value it takes from the answer to {}", number)
             raise Unpredictable("it needs a value from the answer to {}", number)
@@ -347,7 +351,12 @@ def _encoded_login(header: str) -> str:
 
 
 def _values_before(transcript: Transcript, later: int) -> dict[_Source, str]:
-    """Return each field of the requests and answers before step `later`, and also each single word of those fields."""
+    """Return each field of the requests and answers before step `later`, and also each single word of those fields.
+
+    A scenario may use only a part of a field. So "/orders/A-17" also gives the words "orders" and "A-17" at level 0,
+    and "orders", "A" and "17" at level 1. The names of sources only have to be the same in each iteration.
+    """
+    # The ID and the addresses of an iteration are known from its start, so they count as part of its first request.
     fields = {_Source(0, is_answer=False, name="id"): transcript.id} | _sent_fields(transcript)
     fields |= {_Source(0, is_answer=False, name=f"{name} address"): at for name, at in transcript.addresses.items()}
     for number, (_request, response) in transcript.exchanges.items():

@@ -26,9 +26,10 @@ def needs_probes(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: boo
     # After a failover, the driver sends one more request anyway, and that follow-up serves as a probe.
     if trial.is_failover and not trial.race:
         return looks_wrong
-    if not trial.has_broken_something:
+    if not trial.has_broken_something:  # A message was only held or delayed.
         return any(answer.is_error for answer in trial.answers)
     hits_worker = any(reference.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
+    # A retry shows only that the APIs work. A worker, or another user of a crashed server, may still be stuck.
     if hits_worker or _crashes_server(trial, reference):
         return True
     return not _has_retry_worked(trial, reference, looks_wrong=looks_wrong)
@@ -58,7 +59,7 @@ class Probes:
 
         With `is_hasty`, an earlier trial has already waited in vain, so this wait is short and proves no outage.
         """
-        recovery.has_timed_out = is_hasty
+        recovery.has_timed_out = is_hasty  # With this flag, `Recovery` restarts the programs after a single wait.
         timeout_ns = 2 * self._client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
         unserved = await recovery.find_outage(self._wait, timeout_ns)
         if not unserved:
@@ -71,7 +72,10 @@ class Probes:
         return Outage(what=what, did_restart_help=did_restart_help, is_proven=failure.is_required and not is_hasty)
 
     async def _wait(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Send rounds of probes until all pass. This is a `Wait` of `Recovery`."""
+        """Send rounds of probes until all pass. Return the failures that remain at the timeout.
+
+        A failure `is_required` if a healthy application would have served the probe, so that it proves an outage.
+        """
         deadline_ns = self._clock.now_ns() + timeout_ns
         work_timeout_ns = self._client.wait_limit_ns
         if not (unserved := await self._send_round(work_timeout_ns)):
@@ -138,14 +142,15 @@ class Probes:
         return unserved
 
     async def _probe(self, step: ScenarioStep, replica: int, work_timeout_ns: int) -> None:
-        is_read = step.name == self._request_to_read and replica == 0
+        """Run a new iteration through `step`, and set `run` if its changes are wanted. Raises Diverged if it fails."""
+        reads_changes = step.name == self._request_to_read and replica == 0
         with closing(self._harness.start(step.scenario)) as playback:
             request = await playback.go_to(step, replica, work_timeout_ns=work_timeout_ns)
-            since_ns = await self._harness.begin_run([request]) if is_read else 0
+            since_ns = await self._harness.begin_run([request]) if reads_changes else 0
             reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
         if self._harness.reference.has_failed(step.name, self._harness.answer_of(reply)):
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
-        if is_read:
+        if reads_changes:
             await self._client.wait_for_quiet(step.quiet_ns)
             self.run = await self._harness.read_run([reply], since_ns)
 
@@ -179,7 +184,8 @@ def _ends_cleanly(trial: Trial, reference: ReferenceBehavior) -> bool:
 def _has_retry_worked(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: bool) -> bool:
     """Return whether a retry has passed through each program that serves the request."""
     apis = [service for service in reference.warm_up.services.values() if service.role == "api"]
-    if trial.race or len(trial.answers) < 2 or any(api.replicas > 1 for api in apis):
+    # With several replicas, the retry may have gone past the one that met the fault.
+    if not trial.is_retried or any(api.replicas > 1 for api in apis):
         return False
     last = trial.answers[-1]
     # With one API, its answer shows that it works. With several APIs, only finished work shows that the retry has

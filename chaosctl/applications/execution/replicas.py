@@ -1,5 +1,12 @@
 """What the replicas of a program do: which one is active, what their lease is, and whether a fault has silenced one.
 
+The roles show in the *polls*, which are the calls that a replica repeats while no request comes:
+
+    the active replica    UPDATE leases, SELECT jobs
+    a standby             UPDATE leases
+
+Only the active replica looks for jobs. Both write `leases`, which no request changes, so that table holds their lease.
+
 Probes cannot see a silent replica, because the others do its work. The next trial would then test a smaller
 application, in which two schedulers can no longer take the same job.
 """
@@ -67,7 +74,8 @@ class Replicas:
         of_others = {client.kind_of(each) for each in calls if each.source != active}
         self.active_polls[name] = polls - of_others
         self._standby_polls[name] = polls - of_active
-        self.harness.reference.warm_up.services[name].has_standby = bool(polls - (of_active & of_others))
+        polls_of_one_role = polls - (of_active & of_others)
+        self.harness.reference.warm_up.services[name].has_standby = bool(polls_of_one_role)
 
     def _polls_of_program(self, name: str) -> set[MessageKind]:
         polls: set[MessageKind] = set()
@@ -91,6 +99,7 @@ class Replicas:
             data.update(change.table for change in reference.scope(run.requests).own(run.changes))
         leases = set()
         for call in filter(client.is_background, calls):
+            # A name such as "fetch_job()" is a stored function, whose tables we do not know.
             written = {table for table in map(client.name_of, call.writes) if not table.endswith("()")}
             if written and not any(is_among(table, written) for table in data):
                 leases |= written
@@ -175,7 +184,7 @@ class Replicas:
         client = self.harness.client
         fault = trial.fault
         service = client.service_of(node)
-        if trial.injection.absence and fault.is_reset:
+        if trial.injection.absence and fault.is_reset:  # A failover has isolated one replica, by resets.
             return node == trial.injection.absence.node
         # If a service has failed, check its callers. Its own replicas were either restarted or not hit.
         if target := fault.failed_service:
@@ -184,6 +193,7 @@ class Replicas:
         # a look at its polls is cheap.
         if not trial.has_broken_something:
             return self._polls_for_jobs(service, self.polls.get(node, set()))
+        # A fault at a message hits only the two ends of that message. Any other fault may have hit each replica.
         hit = (message for message in client.messages_since(0) if message.faults)
         return fault.trigger is None or any(node in (message.source, message.dest) for message in hit)
 

@@ -11,9 +11,11 @@ scenario passes the same treatment without the fault.
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
 from chaosctl.applications.execution.playback import Diverged, ScenarioStep
+from chaosctl.applications.experiment.trials import Race
 from chaosctl.applications.records.trials import Answer, ReferenceRun, ScenarioResult, Trial
 from chaosctl.applications.reference.behavior import is_like
 from chaosctl.applications.reference.comparison import new_value
@@ -21,24 +23,34 @@ from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.services.requests.relay import Reply
 
 
+class _Treatment(NamedTuple):
+    """What a trial does to the scenario apart from its fault."""
+
+    requests: tuple[str, ...]
+    race: Race | None
+    retry_answer: tuple[str, str] | None
+    """The status and the shape of the last answer, if the request was retried."""
+
+
 @dataclass
 class ScenarioCheck:
     """Finishes the scenario after each trial of one instance, and remembers which treatments it passes."""
 
     harness: Harness
-    _passes: dict[tuple[object, ...], bool] = field(default_factory=dict)
-    """Whether the scenario passes each `_treatment` without a fault, as far as that was tried."""
+    _passes: dict[_Treatment, bool] = field(default_factory=dict)
+    """Whether the scenario passes each treatment without a fault, as far as that was tried."""
 
     async def finish(self, trial: Trial, iterations: WaitingIterations, replies: Sequence[Reply]) -> ScenarioResult:
         """Run the scenario to its end, if it has got answers that it expects. A failure still needs `confirm`."""
         if not self._has_expected_answers(trial, iterations.steps):
             return ScenarioResult()
-        if not self._passes.get(_treatment(trial), True):
+        is_known_to_fail_anyway = not self._passes.get(_treatment(trial), True)
+        if is_known_to_fail_anyway:
             return ScenarioResult(fails_if_repeated=trial.is_retried)
         for playback in iterations.playbacks:
             playback.may_work_be_slow = trial.has_broken_something and not trial.waiting.pending
         output = await iterations.finish(replies[-len(iterations.steps) :])
-        if output is not None:
+        if output is not None:  # The scenario has failed.
             runs = self.harness.reference.runs_of(trial.requests[:1])
             if not trial.race and reports_unfinished_work(trial.answers[-1], runs, self.harness.redactor):
                 return ScenarioResult(has_unfinished_answer=True)
@@ -97,6 +109,7 @@ class ScenarioCheck:
         is_like_repeat = is_like(trial.answers[-1], [run.answers[1] for run in runs])
         if self._has_failed(trial) and not is_like_repeat:
             return False
+        # A request that is overtaken by its own copy comes second, so the scenario gets the second answer.
         return await self.harness.passes_scenario(steps * 2, "twice", is_overtaken=is_like_repeat)
 
     async def _passes_in_each_order(self, steps: list[ScenarioStep], trial: Trial) -> bool:
@@ -111,6 +124,7 @@ class ScenarioCheck:
             # again that was sent too early.
             is_overtaken = [steps[0].number > steps[1].number]
         elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
+            # Two different requests may end in either order. So may two alike, if their statuses show no winner.
             is_overtaken.append(True)
         return all([await self.harness.passes_scenario(steps, trial.race, is_overtaken=each) for each in is_overtaken])
 
@@ -123,17 +137,16 @@ def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redact
     """
     rows = [row for run in runs for row in run.changes]
     for row in rows:
-        for path, passed in row.passed.items():
+        for path, intermediate_values in row.passed.items():
             final = redactor.digest(str(new_value(row, path)))
-            on_the_way = {redactor.digest(value) for value in passed if isinstance(value, str)}
+            on_the_way = {redactor.digest(value) for value in intermediate_values if isinstance(value, str)}
             is_usually_final = all(final in run.answers[0].texts for run in runs)
             if is_usually_final and final not in answer.texts and not on_the_way.isdisjoint(answer.texts):
                 return True
     return False
 
 
-def _treatment(trial: Trial) -> tuple[object, ...]:
-    """Return what a trial does to the scenario apart from its fault: the requests, the race, and a retry's answer."""
+def _treatment(trial: Trial) -> _Treatment:
     last = trial.answers[-1]
     retry_answer = (last.status, last.shape) if trial.is_retried else None
-    return *trial.requests, trial.race, retry_answer
+    return _Treatment(tuple(trial.requests), trial.race, retry_answer)

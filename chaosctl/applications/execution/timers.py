@@ -30,6 +30,7 @@ NEXT_ROUND_NS = 2500 * NS_PER_MS
 """How long the next round of a timer is waited for. A broker may ask several times before it decides alone."""
 
 _MAY_COMPARE_TIMES = re.compile(r"<(?!>)|(?<![<>-])>|\bBETWEEN\b", re.IGNORECASE)
+"""Matches <, > and BETWEEN in SQL, but not <> or the arrows of JSON."""
 
 
 def short_wait_ns(timeout_ns: int) -> int:
@@ -41,6 +42,7 @@ def may_sweep(message: LabelledMessage, tables: set[str]) -> bool:
     """Return whether a poll may treat a row of these tables differently once that row is older.
 
     Either its statement compares times, or it fetches the request's row, so that its program can compare them.
+    The latter shows as a request's ID in the answer. If we do not see the whole statement, it may compare times.
     """
     if message.is_answer:
         return bool(message.ids)
@@ -95,9 +97,9 @@ class TimerWatch:
         cause = f"no timer for {self._program} after {sorted(self._written)}, {[each.label for each in self._calls]}"
         # If a COMMIT is held, the transaction has its locks, and a careful check-back waits for them. Further rounds
         # would only wait too, so we allow less time for them.
-        has_locks = held.commits and not (held.writes or held.is_answer)
-        rounds_ns = NEXT_ROUND_NS if has_locks else short_wait_ns(self._harness.application.timeout_ns)
-        first_ns = last_ns = 0  # When a timer was first and last seen to act.
+        is_bare_commit = held.commits and not (held.writes or held.is_answer)
+        rounds_ns = NEXT_ROUND_NS if is_bare_commit else short_wait_ns(self._harness.application.timeout_ns)
+        first_ns = last_ns = 0  # When a timer was first and last seen to act, or 0 until then.
         rows = await self._rows()
         looked_ns = held.time_ns
         while True:
@@ -111,7 +113,8 @@ class TimerWatch:
                     first_ns = last_ns
             looked_ns = clock.now_ns()
             if first_ns:
-                if self._is_taken_over() or looked_ns > min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns):
+                rounds_end_ns = min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns)
+                if self._is_taken_over() or looked_ns > rounds_end_ns:
                     return ""
             elif self._is_sweeper_blocked():
                 return ""
@@ -129,6 +132,7 @@ class TimerWatch:
         tables = self._request.writes
         texts = []
         for row in await self._harness.watcher.read():
+            # The rows of earlier requests, and Redis keys that expire, may change without any timer for this request.
             if is_among(row.table, tables) and not (row.is_foreign or row.expires):
                 new_values = [(path, str(new)) for path, (_old, new) in row.cells.items()]
                 texts.append(f"{row.table} {row.verb} {new_values}")
@@ -145,7 +149,10 @@ class TimerWatch:
         return bool(work) and not self._client.missing_since(self._held.time_ns, work)
 
     def _is_sweeper_blocked(self) -> bool:
-        """Return whether a sweeper waits for the locks of the held transaction, and no other timer runs."""
+        """Return whether a sweeper waits for the locks of the held transaction, and no other timer runs.
+
+        Such a sweeper shows as a statement on a locked table that has had no answer for `NEXT_ROUND_NS`.
+        """
         later = [each for each in self._client.messages_since(self._held.time_ns) if each is not self._held]
         due_ns = self._clock.now_ns() - NEXT_ROUND_NS
         has_other_timer = any(may_sweep(each, self._written) for each in later if each.time_ns > due_ns)
@@ -159,7 +166,8 @@ class TimerWatch:
         """Return whether a message calls the held program, or looks for what that program has yet to commit."""
         held = self._held
         is_own = (message.connection, message.exchange) == (held.connection, held.exchange)
-        if is_own or message.is_answer or not message.connection or self._is_usual_work(message):
+        is_of_client = not message.connection
+        if is_own or message.is_answer or is_of_client or self._is_usual_work(message):
             return False
         tables = (message.reads | message.writes) - self._written
         is_lookup = message.dest == self._server and not tables.isdisjoint(self._request.writes)
@@ -177,7 +185,10 @@ class TimerWatch:
         return bool(commits) and all(map(self._is_usual_work, commits))
 
     def _limit_ns(self) -> int:
-        """Return how long the hold may last, by what has been seen during it."""
+        """Return how long the hold may last, by what has been seen during it.
+
+        One extra second lets a timer pass that is exactly as long as the wait.
+        """
         client, harness = self._client, self._harness
         timeout_ns = harness.application.timeout_ns
         later = client.messages_since(self._held.time_ns + harness.work_pause_ns)

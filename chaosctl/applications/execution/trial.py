@@ -1,5 +1,9 @@
 """One trial, from its fault to its record.
 
+The *scenario* is the user's test. Each of its requests is a *step*, and each time that it runs is an *iteration*. A
+trial takes a new iteration up to one step, and sends that request into a fault, or races it with a second request. The
+*oracle* later compares the result with *reference runs*, which have sent the same requests without a fault.
+
 Each phase sees the records of the phases before it, and returns a frozen record of its own:
 
     injection.py          sends the requests into the fault                          Injection
@@ -10,7 +14,8 @@ Each phase sees the records of the phases before it, and returns a frozen record
     recovery.py           tests that the application works again                     RecoveryResult
     more_references.py    adds reference runs, and looks for lasting harm            a later run
 
-No phase judges. To know when it has seen enough, a phase may ask the oracle for the `next_step`.
+No phase judges. To know when it has seen enough, a phase may ask the oracle for advice (`next_step`). The advice
+`SampleAgain` means that something looks wrong.
 """
 
 from contextlib import suppress
@@ -52,18 +57,21 @@ class TrialRunner:
     health: RecoveryCheck
     references: MoreReferences
     is_search: bool
+    """Whether the trials come from `explore`, and not from the `[[trials]]` of a file."""
 
     async def run(self, planned: Trial, known_causes: set[str], after: Absence | None = None) -> Trial:
         """Run a planned trial, and return it with the records of its phases.
 
-        With `after`, run the follow-up of a failover instead. `after` then says which replica was away.
+        With `after`, run the *follow-up* of a failover instead: one more request, once the failed replica is back.
+        `after` then says which replica was away.
 
-        `known_causes` are what earlier trials have waited for in vain. This trial adds its own.
+        `known_causes` name what earlier trials have waited for in vain, so that this trial waits less for the same
+        thing. The phases add to this set.
         """
         harness = self.harness
         await self.health.before_trial()
         harness.client.forget_messages()
-        self._earlier_ids = set(harness.client.ids)
+        self._earlier_ids = set(harness.client.ids)  # Each request ID that appears later belongs to this trial.
 
         planned = replace(planned, is_follow_up=after is not None)
         try:
@@ -106,6 +114,7 @@ class TrialRunner:
         if looks_wrong or recovery.outage or recovery.in_doubt or self._may_work_go_on(observed):
             self._allow_late_changes()
 
+        # A failure of the scenario counts only if it passes without the fault, even when kept waiting for `held_ns`.
         scenario = await self.scenario.confirm(scenario, observed, steps, held_ns)
         recovered = replace(observed, scenario=scenario, recovery=recovery)
         return replace(recovered, later_run=await self.references.after(recovered, steps, advice))
@@ -113,7 +122,7 @@ class TrialRunner:
     async def _observe(
         self, planned: Trial, attempts: Attempts, known_causes: set[str], after: Absence | None
     ) -> Trial:
-        """Return the trial with the phases from its fault to its last reading."""
+        """Inject the fault, wait for late work, and return the trial with its answers and changes."""
         harness = self.harness
         failover = None
         if isinstance(planned.fault, FailoverTrial):
@@ -122,6 +131,7 @@ class TrialRunner:
             sent = await self._send(planned, attempts, failover, known_causes)
             if not sent.not_injected_reason:
                 self.health.last_fault = sent, harness.client.clock.now_ns()
+            # If all reference runs had the same leader, a row may differ only because another replica has written it.
             knows_one_leader = self.references.knows_one_leader(attempts.steps[0])
             late_work = LateWork(sent, attempts, harness, known_causes, knows_one_leader)
             observation, waiting = await late_work.run(self.health.recovery)
@@ -143,12 +153,13 @@ class TrialRunner:
         harness = self.harness
         trial = planned
         with suppress(Diverged, _Impossible):
-            async with harness.iterations_at(self._steps_of(planned), None) as iterations:
+            async with harness.iterations_at(self._steps_of(planned), race=None) as iterations:
                 attempts = Attempts(harness, iterations)
                 with self.stacks.watching(planned) as marks:
-                    sent = await self._send(planned, attempts, None, set())
+                    sent = await self._send(planned, attempts, failover=None, known_causes=set())
                     await harness.client.clock.sleep(to_ns(LOG_DELAY_S))
                 trial = replace(sent, observation=await attempts.read(), stacks=self.stacks.logged(marks))
+        # Leave no two-phase commit open, and no program stuck. With STUCK as a known cause, the probes give up early.
         await harness.branches.clean_up(None)
         await self.health.probe(trial, {STUCK})
         return trial
@@ -164,8 +175,11 @@ class TrialRunner:
 
     async def _prepare(self, steps: list[ScenarioStep], trial: Trial) -> None:
         """Make the reference runs with which the trial will be compared. Raises Diverged and _Impossible."""
+        # A race or a retry is compared with two requests in a row, in each possible order.
         for (first, second), race in serial_orders(steps, trial.race):
             await self.harness.require([first, second], race)
+            # A race skips whatever the scenario does between its two steps. If the later step then fails even in the
+            # scenario's order, the race would test nothing.
             if first.number < second.number:
                 run = self.harness.reference.runs_of([first.name, second.name], race)[0]
                 answer = run.answers[1]
@@ -202,7 +216,9 @@ class TrialRunner:
         has_background = warm_up.polls or any(request.is_async for request in warm_up.requests)
         if trial.waiting.pending or (has_background and trial.has_broken_something):
             return True
-        is_end_unknown = trial.not_injected_reason or trial.until or trial.fault.is_burst
+        has_waited_for_timer = trial.until is not None  # A message was held until a timeout, for example.
+        is_end_unknown = trial.not_injected_reason or has_waited_for_timer or trial.fault.is_burst
+        # After an error without an HTTP status, the program may still be working on the request.
         is_unanswered = any(answer.is_error and not answer.status.isdigit() for answer in trial.answers)
         return bool(is_end_unknown) or is_unanswered
 

@@ -9,6 +9,9 @@ A lost write in such a store would go unnoticed, so the verdict has to know of i
 - A SQLite file that is written during the request.
 
 A store does not count if a query of `[expect.effects]` reads from it, because trials then see that effect.
+
+A *commit* is any message that asks for a lasting change, and a *stub* stands in for an outside service. A *step* is a
+request of the user's scenario, and its *reference runs* have sent it without a fault.
 """
 
 import time
@@ -52,6 +55,7 @@ class UnreadStores:
         """Fill in `unread_stores` of each request in the warm-up, given the reference runs of each step."""
         warm_up = self._warm_up
         programs = [name for name, each in warm_up.services.items() if each.role in ("api", "worker")]
+        # An empty list asks for all files of that program.
         files = await self._written_files(self._since_s, {name: [] for name in programs})
         files_by_step = await self._files_by_step(files)
         for step in self._harness.steps():
@@ -66,6 +70,7 @@ class UnreadStores:
             warm_up.notes.append(
                 f"Stores that cannot be read, and that no request was seen to write: {', '.join(others)}."
             )
+        # Unlike a note, a gap prevents a pass.
         warm_up.gaps += self._client.traffic.tls_problems(self._since_ns)
         if not used:
             return
@@ -94,11 +99,12 @@ class UnreadStores:
 
     def _why_unread(self, call: MessageKind, commits: set[MessageKind]) -> str:
         """Return a clause that says why the receiver of a call is an unread store, or "" if it is not."""
-        table = self._services[call.dest]
-        if table.stub or self._warm_up.services[call.dest].is_readable:
+        settings = self._services[call.dest]
+        if settings.stub or self._warm_up.services[call.dest].is_readable:
+            # We see what this service keeps, so only traffic that we cannot decode is a problem.
             return self._why_link_is_unread(call.dest) if call.label == UNREAD_REQUEST else ""
-        if table.kind:
-            return "" if load_system(table.kind).is_broker else "is a server that chaosctl cannot read"
+        if settings.kind:  # A server that chaosctl knows. If it is a broker, it only passes messages on.
+            return "" if load_system(settings.kind).is_broker else "is a server that chaosctl cannot read"
         commits_elsewhere = any(each.source == call.dest for each in commits)
         callees = [dest for source, dest in self._warm_up.links if source == call.dest]
         if commits_elsewhere or any(self._warm_up.services[name].is_readable for name in callees):
@@ -112,6 +118,7 @@ class UnreadStores:
         return f"gets traffic that chaosctl cannot read ({reason}{advice})"
 
     def _hidden_tables(self, request: KnownRequest) -> list[str]:
+        """Return the tables that the request may write, and that have rows which our login may not see."""
         calls_function = any(name.endswith("()") for name in request.writes)  # It may write to any table.
         hidden = sorted(self._harness.watcher.hidden)
         return [name for name in hidden if calls_function or bare_name(name) in request.writes]

@@ -3,6 +3,13 @@
 The planner builds these tables, a regression test lists them, and each trial's record keeps its table. So all parts
 of the search ask the same type what a trial does, such as whether it is a race. Users read the docstrings of the kinds
 and of their fields in docs/reference/ and the JSON Schema.
+
+A *trial* sends one request to an application, with one fault. This one loses the answer to a commit:
+
+    [[trials]]
+    kind = "reset"
+    request = "POST /pay"
+    when = { from = "db", to = "api", message = "answer to COMMIT*" }
 """
 
 from collections.abc import Mapping
@@ -247,7 +254,8 @@ class HoldTrial(TrialAtMessage):
 
     @model_validator(mode="after")
     def _check_until(self) -> Self:
-        if self.until == "compensation" and asked_label(self.when.message) != self.when.message:
+        is_answer = asked_label(self.when.message) != self.when.message  # `asked_label` removes "answer to".
+        if self.until == "compensation" and is_answer:
             raise ValueError('only a call has retries to hold. For an answer, write until = "timeout".')
         return self
 

@@ -4,6 +4,13 @@ Each violated invariant becomes a *symptom*. A symptom is either proven, or in d
 kind of question is a *difference to review*: data differs, and the user has not said whether that data matters. Only
 such a symptom has `choices`, the tables and columns that could be ignored (`rules/review.py`).
 
+An *ending* is a list of changes that would be correct, such as those of the request without a fault. A `TrialAnalysis`
+compares the trial with each ending, and `closest` is the best fit. The rest takes three stages:
+
+    anomaly      the evidence of a violation       the total rose by 2, and in the closest ending by 1
+    diagnosis    its kind, and how certain it is   "doubled", proven
+    symptom      the words for the report          "Acknowledged work is doubled. ..."
+
 The result is never stored with the trial. Every report computes it again, from the recording alone.
 """
 
@@ -67,7 +74,7 @@ def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
     analysis = TrialAnalysis(trial, reference)
     symptoms = find_symptoms(analysis)
-    ending = _ending(analysis)
+    ending = _fate_of_work(analysis)
     if ending == "neither" and symptoms and symptoms[0].is_question:
         ending = "unclear"
     if symptoms or trial.not_injected_reason:
@@ -77,13 +84,21 @@ def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
 
 
 def find_symptoms(analysis: TrialAnalysis, *, all_data_matters: bool = False) -> list[Symptom]:
-    """Return all that is wrong: first what is proven, and last the questions."""
+    """Return all that is wrong: first what is proven, and last the questions.
+
+    With `all_data_matters`, judge as if the user had declared that every table matters.
+    """
     symptoms: list[Symptom] = []
     for groups in invariants_by_topic(analysis.trial):
         symptoms += _symptoms_of(groups, analysis, all_data_matters=all_data_matters)
     if review := next((each for each in symptoms if each.choices), None):
         symptoms = [_with_rows_of(review, each) for each in symptoms]
-    return sorted(symptoms, key=lambda each: (bool(each.doubt), each.is_question, not each.choices))
+    return sorted(symptoms, key=_certainty_rank)
+
+
+def _certainty_rank(symptom: Symptom) -> tuple[bool, bool, bool]:
+    """Return a key for the order: proven, in doubt, to review, other questions. Each question has a `doubt` too."""
+    return bool(symptom.doubt), symptom.is_question, not symptom.choices
 
 
 def _symptoms_of(
@@ -95,6 +110,7 @@ def _symptoms_of(
     the data that is to review.
     """
     for anomaly in find_anomalies(groups, analysis):
+        # Chance often explains a weak anomaly, so it needs a review even if all data matters.
         may_need_review = anomaly.type.is_weak or not all_data_matters
         review = find_review(anomaly, analysis) if may_need_review else None
         diagnosis = diagnose(review.anomaly, analysis, review.choices) if review else diagnose(anomaly, analysis)
@@ -119,21 +135,24 @@ def _follows_from_being_stuck(diagnosis: Diagnosis, trial: Trial) -> bool:
     """Return whether work may be missing only because a program is stuck, which is a symptom of its own."""
     if not diagnosis.may_be_late:
         return False
-    if trial.hold.hung_s:
+    if trial.hold.hung_s:  # A program never gave up waiting for an answer.
         return True
+    # Beside an outage, a loss is reported only if it is proven.
     return trial.outage is not None and bool(diagnosis.doubt)
 
 
-def _ending(analysis: TrialAnalysis) -> TrialEnding:
+def _fate_of_work(analysis: TrialAnalysis) -> TrialEnding:
     """Return how the summary of a search counts this trial."""
     trial = analysis.trial
     if not tests_data(trial) or trial.observation.read_error or analysis.closest is None:
         return ""
     closest = analysis.closest
-    if trial.in_doubt or closest.wrong.changes:
+    has_open_two_phase_commit = trial.in_doubt is not None
+    if has_open_two_phase_commit or closest.wrong.changes:
         return "neither"
-    if closest.abort:
+    if closest.abort:  # The application gave up midway. Only the user can tell whether `doubtful` rows may stay.
         return "unclear" if closest.doubtful.changes else "undone"
+    # A planned abort is a request that is undone even without a fault, such as a payment with a declined card.
     is_planned_abort = any(set(trial.requests) <= set(each.planned_aborts) for each in analysis.statuses.values())
     if is_planned_abort or closest.ending is Ending.NOTHING:
         return "undone"

@@ -5,6 +5,11 @@
     NothingWrong    Nothing more could change the result.
 
 The answer decides only what gets recorded. The verdict comes later, from the recording (`judge.py`).
+
+A *reference run* has sent the trial's request without a fault. A *symptom* is something wrong with the trial, and its
+`subjects` are the wrong tables. `analysis.closest` compares the trial with the correct result that fits it best. That
+may be an *abort*, in which the application gave up and undid its work. A table is *polled* if even the idle application
+uses it, so a timer may yet act on its rows.
 """
 
 from dataclasses import dataclass
@@ -83,6 +88,7 @@ def next_step(
     return SampleAgain(
         differs_in=_what_differs(symptoms),
         tables=tuple(symptoms[0].subjects),
+        # Judge again, this time by the data that the user has really declared.
         is_question=all(each.is_question for each in find_symptoms(analysis)),
         is_undone=is_undone,
     )
@@ -120,11 +126,13 @@ def _reason_to_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> Wait | 
     if not (symptom or new_statuses or unfinished_jobs):
         return None
 
+    # A text such as "POST /pay, doubled: totals".
     cause = str(suspect_of(analysis.trial, symptom, warm_up).cause) if symptom else ""
     # Name the wait after the new statuses, because many trials that end differently wait for the same statuses.
     if new_statuses and (symptom is None or symptom.is_question):
         cause = str(new_statuses)
     expects_timer = any(is_among(table, warm_up.polled) for table, _status in new_statuses)
+    # What looks like a new status may be the name of a replica that no reference run has shown.
     may_depend_on_leader = bool(new_statuses)
     if symptom and symptom.may_be_late:
         expects_timer |= _may_be_finished_by_timer(analysis, symptom)
@@ -141,10 +149,11 @@ def _reason_to_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> Wait | 
 
 def _may_be_finished_by_timer(analysis: TrialAnalysis, symptom: Symptom) -> bool:
     """Return whether a sweeper polls a wrong table, or a row has a status such as "trying", which recovery may end."""
+    # A wrong table is open if it has an unfinished row, or too little of the expected work.
     lacking = {line.table for line in symptom.differences if line.trend == "less"}
     open_tables = set(symptom.subjects) - (_finished_tables(analysis) - lacking)
     is_polled = any(is_among(table, analysis.warm_up.polled) for table in open_tables)
-    if is_polled and not analysis.trial.race:
+    if is_polled and not analysis.trial.race:  # After a race, only an unfinished status is worth this wait.
         return True
     wrong_rows = analysis.closest.wrong.surplus if analysis.closest else []
     return any(analysis.unfinished_paths(row) for row in wrong_rows)
@@ -160,7 +169,9 @@ def _unfinished_jobs(analysis: TrialAnalysis, symptom: Symptom | None) -> set[st
     filled = {row.table for row in rows if row.verb == "new"} - lasting
     tables = tables_among(filled, {*warm_up.polled, *request.writes})
 
-    if symptom is None or symptom.leftovers:
+    if symptom is None:
+        return tables
+    if symptom.leftovers:  # This only asks the user about the rows that an abort has left. No work is missing.
         return tables
     if request.is_async and not analysis.trial.race:  # What looks wrong may only be waiting for a worker.
         wrong_tables = tables_of(rows).intersection(symptom.subjects) - _finished_tables(analysis)

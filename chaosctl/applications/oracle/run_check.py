@@ -1,6 +1,15 @@
 """Does a single run with trials pass, such as the regression test of a finding? This is the check `changes`.
 
 It passes if no trial has a symptom (`judge.py`), and the trials have really tested something.
+
+A *trial* sends a request with one fault, and a *symptom* is something wrong afterwards. A `Suspect` is a trial with one
+symptom, and its `key` is the text with which the user can accept that symptom. The result depends on the symptom:
+
+    it has           meaning                                                  result
+    `choices`        data differs, and the user has not said if it matters    unknown
+    `is_question`    the behavior may be intended. `doubt` is the question.   unknown
+    only a `doubt`   the evidence is not conclusive                           unknown, and suspected
+    none of these    it is proven                                             fail
 """
 
 from itertools import chain
@@ -51,6 +60,7 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     """
     suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
     symptom = suspect.symptom
+    # The title has the first difference. Each sentence has a placeholder for words such as "Without a fault".
     not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
     evidence = [Evidence(sentence) for sentence in sentences if sentence]
@@ -78,6 +88,7 @@ def _pass_if_tested(reference: ReferenceBehavior) -> CheckResult:
     injected = [trial for trial in reference.trials if not trial.not_injected_reason]
     if reason := _why_untested(reference, injected):
         return untested(reason)
+    # A failover has a second record, its follow-up, and counts once.
     count = sum(not trial.is_follow_up for trial in injected)
     why = f"{count_text(count, 'trial')} ended as without a fault, or undone."
     return passed(" ".join([why, *takeover_remarks(injected, reference.warm_up)]), trials=count)
@@ -100,6 +111,7 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
     if gaps:
         return gaps[0]
     for trial in injected:
+        # A trial that holds a message until some timer fires has tested nothing if that timer never fired.
         if timer := not_outlasted(trial):
             return f"A hold ended too early. {timer}"
     return ""

@@ -12,6 +12,11 @@ call, that call is usually held in only one of them.
 
 In a *check-back*, a service that was told of a coming transaction asks what has become of it. A *sweeper* is a periodic
 job that finishes or cancels old, unfinished rows.
+
+We choose among the messages that a request causes without a fault. A *commit* is any message that asks for a lasting
+change, be it SQL's COMMIT or a POST to another program. The messages of one transaction share the number `exchange`,
+and `nth` counts the repeats of a message. A table is *polled* if even the idle application uses it. A *program* runs
+the user's code: it is an "api" if something calls it, and otherwise a "worker".
 """
 
 from collections.abc import Iterator, Sequence
@@ -73,27 +78,31 @@ def _calls(request: KnownRequest, warm_up: WarmUp, tested_links: set[tuple[str, 
 
     A caller that only passes a request on has little to compensate, so its call is held only if no other hold
     tests that link yet.
+
+    For example, a shop calls Try on the stock, Try on the wallet, and then Confirm on both. Each Try is held until the
+    shop compensates. Each Confirm, like the call of a program that makes only one, is held until its timeout.
     """
     commits = _commits(request)
     for call in commits:
         is_between_programs = warm_up.role_of(call.source) in ("api", "worker") and warm_up.role_of(call.dest) == "api"
         if not is_between_programs or call.nth > 1:
             continue
-        steps = [each for each in commits if each.source == call.source]
-        remote = [each for each in steps if warm_up.role_of(each.dest) != "server"]
+        of_caller = [each for each in commits if each.source == call.source]
+        remote = [each for each in of_caller if warm_up.role_of(each.dest) != "server"]
         # The first call to a participant may be cancelled. A later one, such as a Confirm, is retried until it works.
         is_first = call is next(each for each in remote if each.dest == call.dest)
-        if len(steps) > 1 or (call.source, call.dest) not in tested_links:
+        only_passes_on = len(of_caller) == 1
+        if not only_passes_on or (call.source, call.dest) not in tested_links:
             may_be_cancelled = is_first and len(remote) > 1
             yield LongHold(request, call, "compensation" if may_be_cancelled else "timeout")
 
 
 def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
-    """Return the step after each prepared branch, if something runs in the background that may be a recovery."""
+    """Return a hold of the commit after each prepared branch, if some program polls, and so may run a recovery."""
     if not warm_up.polls:
         return []
-    steps = pairwise(_commits(request))
-    return [LongHold(request, after, "recovery") for before, after in steps if before.is_prepare]
+    pairs = pairwise(_commits(request))
+    return [LongHold(request, after, "recovery") for before, after in pairs if before.is_prepare]
 
 
 def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
@@ -112,10 +121,12 @@ def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[Long
         is_single_worker = service.role == "worker" and service.replicas <= 1
         if service.role != "api" and not is_single_worker:
             continue  # A worker with replicas needs no such hold, because failovers pause it at each step.
-        steps = _steps_of(program, request, warm_up)
+        own_commits = _commits_of_program(program, request, warm_up)
         announced = []
         if service.role == "api":
-            announced = [each for each in steps.transactions if _is_announced(each, steps.calls, request, warm_up)]
+            announced = [
+                each for each in own_commits.transactions if _is_announced(each, own_commits.calls, request, warm_up)
+            ]
 
         for commit in _first_and_last(announced):  # A check-back may ask for these.
             writes = _writes_of(commit, request)
@@ -124,12 +135,12 @@ def _local_transactions(request: KnownRequest, warm_up: WarmUp) -> Iterator[Long
             if all(polled.isdisjoint(each.writes) for each in writes):
                 yield LongHold(request, commit, "timer")
         if not announced:
-            swept = [each for each in steps.transactions if _may_meet_sweeper(each, request, warm_up)]
+            swept = [each for each in own_commits.transactions if _may_meet_sweeper(each, request, warm_up)]
             for commit in _first_and_last(swept):
                 yield LongHold(request, _writes_of(commit, request)[0], "timer")
 
 
-class _ProgramSteps(NamedTuple):
+class _ProgramCommits(NamedTuple):
     """The commits that one program sends for a request."""
 
     transactions: list[UsualMessage]
@@ -138,17 +149,17 @@ class _ProgramSteps(NamedTuple):
     """The other commits, such as calls to programs. Calls to stubs are left out."""
 
 
-def _steps_of(program: str, request: KnownRequest, warm_up: WarmUp) -> _ProgramSteps:
-    steps = _ProgramSteps(transactions=[], calls=[])
+def _commits_of_program(program: str, request: KnownRequest, warm_up: WarmUp) -> _ProgramCommits:
+    own_commits = _ProgramCommits(transactions=[], calls=[])
     for commit in _commits(request):
         if commit.source != program:
             continue
         role = warm_up.role_of(commit.dest)
         if role == "server" and _writes_of(commit, request):
-            steps.transactions.append(commit)
+            own_commits.transactions.append(commit)
         elif role != "stub":
-            steps.calls.append(commit)
-    return steps
+            own_commits.calls.append(commit)
+    return own_commits
 
 
 def _first_and_last(commits: list[UsualMessage]) -> list[UsualMessage]:
@@ -198,7 +209,10 @@ def _writes_of(commit: UsualMessage, request: KnownRequest) -> list[UsualMessage
 
 
 def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: KnownRequest, warm_up: WarmUp) -> bool:
-    """Return whether a service is called before a transaction, and is told its outcome or asks for it."""
+    """Return whether a service is called before a transaction, and is told its outcome or asks for it.
+
+    For example, a program tells a broker to prepare a message, commits its order, and then tells the broker to send.
+    """
     position = request.messages.index
     before = {each.dest for each in calls if position(each) < position(commit)}
     after = {each.dest for each in calls if position(each) > position(commit)}
@@ -220,6 +234,9 @@ def _polled_before(commit: UsualMessage, request: KnownRequest, warm_up: WarmUp)
     - Another program calls this program, or gets its answer. `_calls` already tests a delay between two calls.
     - The program receives a job, as when its own poll fetches the row.
     - The client gets its answer, if the program has replicas. Failovers pause the program in its work after that.
+
+    For example, an API commits a "pending" order, and then its payment. While the payment is held, a sweeper that polls
+    `orders` may cancel the order, so the result is {"orders"}.
     """
     earlier: list[UsualMessage] = []
     for each in request.messages[: request.messages.index(commit)]:
@@ -271,13 +288,14 @@ def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:
     inserts = {each.exchange for each in request.messages if "INSERT " in each.label and polled & set(each.writes)}
     for commit in _commits(request):
         program = warm_up.services.get(commit.source)
+        # A single worker is taken to do one job at a time, so it would write no later row while it is held.
         can_be_overtaken = program and (program.role == "api" or program.replicas > 1)
         if commit.exchange in inserts and commit.nth == 1 and can_be_overtaken:
             yield LongRace(request, commit, "poll", ANOTHER_USER)
 
 
 def _neighbours(request: KnownRequest, warm_up: WarmUp) -> list[str]:
-    """Return the later and the earlier requests with which it can be raced."""
+    """Return the later and the earlier requests with which it can be raced, which "" marks in `neighbours`."""
     later = [name for name, why_not in request.neighbours.items() if not why_not]
     return later + [each.name for each in warm_up.requests if each.neighbours.get(request.name) == ""]
 

@@ -6,6 +6,11 @@ of all requests into a plan.
 
 A trial may name what it `covers`, such as one commit. A search can pass only if, for each such name, at least one trial
 was injected. A trial whose `covers` is empty need not be injected.
+
+We choose among the messages that the request causes without a fault. The messages of one transaction, or a call and its
+answer, share the number `exchange`. `nth` counts the repeats of a message, from 1. A request `is_async` if some of its
+work is done in the background. A *race* holds one message back while a second request runs, and a *failover* fails one
+replica until another takes over. A *stub* stands in for an outside service.
 """
 
 from collections import Counter, defaultdict
@@ -52,6 +57,8 @@ RACES_WITH_ITSELF = (ITSELF, ANOTHER_USER)
 
 MAX_LOST_COMMITS = 4
 MAX_DELAYS = 3
+"""How many commits of one request the default plan loses, and how many it delays, at most."""
+
 MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
 """At how many different messages a request is held at most, for each kind of race."""
 
@@ -68,7 +75,7 @@ class RequestPlanner:
         self.messages = [message for message in request.messages if self._program_of(message)]
         self.route = route_of(request.name)
         self.identity = self.route, request.status, frozenset(map(str, self.messages))
-        """Equal for the steps of a scenario that run the same code in the same way."""
+        """Equal for the requests of a scenario that run the same code in the same way."""
         self._firsts = [message for message in self.messages if message.nth == 1]
         """The first occurrence of each message, without the repeats that a loop sends."""
         self._commits = [each for each in self._firsts if is_commit(each)]
@@ -112,6 +119,7 @@ class RequestPlanner:
             if ours != theirs:
                 break
             common_triggers.append(_trigger_at(ours))
+        # Give their faults our request's name, so that equal faults compare as equal.
         their_faults = [each.fault.model_copy(update={"request": self.request.name}) for each in successes[0].faults()]
         already_tried = [fault for fault in their_faults if fault.trigger in common_triggers]
         return [trial for trial in faults if trial.fault not in already_tried]
@@ -142,6 +150,7 @@ class RequestPlanner:
             yield self._delay(message)
         if message in self._commit_answers:
             yield self.half_open(message)
+            # Also crash the service that has just confirmed the commit, both briefly and for long.
             if message.callee != program and self._warm_up.role_of(message.callee) != "stub":
                 yield self.crash(message.callee, message)
                 yield self.crash(message.callee, message, is_outage=True)
@@ -181,6 +190,7 @@ class RequestPlanner:
         for message in self._firsts:
             if message.commits or message.is_answer or message.caller == CLIENTS:
                 continue
+            # Skip calls to a server that touch no data, such as BEGIN.
             if message.reads or message.writes or self._warm_up.role_of(message.dest) != "server":
                 by_link[message.source, message.dest].append(message)
         return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
@@ -194,7 +204,8 @@ class RequestPlanner:
         has_begun = set()
         for message in self.messages:
             program = self._program_of(message)
-            if is_commit(message) and message.nth <= 2 and program in has_begun:  # A loop needs only its first gap.
+            # A loop needs only its first gap, which ends at its second commit.
+            if is_commit(message) and message.nth <= 2 and program in has_begun:
                 yield message
             if message.is_delivery or message.commits:
                 has_begun.add(program)
@@ -211,7 +222,7 @@ class RequestPlanner:
     # Failovers.
 
     def steps_in_background(self, program: str) -> list[UsualMessage]:
-        """Return the messages at which a failover can interrupt a program's work in the background.
+        """Return the *steps* of a program's work in the background: the messages at which a failover can strike.
 
         Work is in the background if the program is not serving a call. Of each transaction or call, we take the first
         message that writes, locks or commits. At a later message, the program would hold locks, and the other replicas
@@ -234,6 +245,7 @@ class RequestPlanner:
         replica = "a standby" if standby else "the active"
         fault = FailoverTrial(request=self._name, when=_trigger_at(message), target=program, by=by, standby=standby)
         trial = self._planned(fault, f"{by} of {replica} {program}", message)
+        # Of all failovers of a program, a pass requires only one pause of its active replica.
         trial.covers = f"failover of {program}" if by == "pause" and not standby else ""
         return trial
 
@@ -246,6 +258,7 @@ class RequestPlanner:
         program = step.source
         message = self._before_transaction(step)
         rivals = (each.request.name for each in self.neighbours() if each.steps_in_background(program))
+        # An idempotent request would write nothing new the second time, so another user sends it.
         against = next(rivals, ANOTHER_USER if self.request.is_idempotent else ITSELF)
         fault = FailoverTrial(
             request=self._name, when=_trigger_at(message), target=program, by="pause", against=against
@@ -262,6 +275,7 @@ class RequestPlanner:
         """
         earlier = [each for each in self.messages[: self.messages.index(step)] if self._program_of(each) == step.source]
         inside = [each for each in earlier if each.exchange == step.exchange]
+        # A step that commits is its whole transaction. The delivery of a job counts as a read.
         if step.commits or any(each.reads or each.is_delivery for each in inside):
             return step
         if inside:
@@ -295,6 +309,7 @@ class RequestPlanner:
 
     def races_with(self, other: "RequestPlanner") -> list[PlannedTrial]:
         """Return the races in which this request is held, and the other one overtakes it."""
+        # Some requests write only if they overtake the previous request. `messages_if_first` has those messages.
         messages = self.request.messages_if_first or self.messages
         holds = self._holds(messages, shared=other.request.reads | other.request.writes)
         return [self._race(message, other.request.name) for message in holds[: MAX_HOLDS["together"]]]
@@ -327,6 +342,7 @@ class RequestPlanner:
         action = f"{_race_text(against)}, held"
         if until:
             action += f" until {until}"
+        # A pass requires one plain race of each kind of the request with itself.
         is_required = against in RACES_WITH_ITSELF and not until
 
         def held_at(held: UsualMessage) -> PlannedTrial:
@@ -339,6 +355,7 @@ class RequestPlanner:
         messages = self.messages if message in self.messages else self.request.messages_if_first
         earlier = messages[: messages.index(message)]
         answers = [each for each in earlier if each.is_answer and each.dest == message.source]
+        # A race until a poll needs its row to be inserted and not yet committed, so it holds only the commit.
         if answers and until != "poll":
             trial.fallback = held_at(answers[-1])
         return trial

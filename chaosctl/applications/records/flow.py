@@ -1,6 +1,9 @@
 """The path of a trial's request through the application, which reports draw as a sequence diagram.
 
 The application is otherwise idle during a trial, so all messages of the request are known, also those without its ID.
+
+A *trial* sends one request with one fault, and a *reference run* sends it without. A *flow* is the list of its
+messages.
 """
 
 from collections.abc import Iterator, Sequence
@@ -41,6 +44,7 @@ class _TrialAnnotator(Annotator):
         super().__init__(recording)
         self._second_messages = set(trial.injection.second_messages)
         held = next((message.sent for message in messages if message.fault_occurrences), None)
+        # This is None unless the trial is a race whose second request has caused messages.
         self._racing_service = self._program_of(held, recording) if held and self._second_messages else None
         self._statuses = dict(_statuses(recording, messages, trial))
         self._retries = [] if trial.race else [request.sent.id for request in _requests_in(messages)[1:]]
@@ -58,6 +62,8 @@ class _TrialAnnotator(Annotator):
         return sent.id in self._retries
 
     def touches_wrong_data(self, sent: MessageRow, receiver: str) -> bool:
+        # A label such as "UPDATE orders" names its table. A stub, which stands in for an outside service, is the
+        # receiver.
         names = map(bare_name, (*sent.type.split(), receiver))
         return not sent.is_answer and not self._wrong_tables.isdisjoint(names)
 
@@ -69,7 +75,8 @@ class _TrialAnnotator(Annotator):
         """
         sender, receiver = self.service_of(held.process), self.service_of(held.dest)
         is_server = any(event.warm_up.role_of(sender) == "server" for event in events_of(recording, WarmedUp))
-        return receiver if is_server or (held.is_answer and held.connection) else sender
+        is_answer_to_program = held.is_answer and held.connection  # An answer to a client has no `connection`.
+        return receiver if is_server or is_answer_to_program else sender
 
 
 def _requests_in(messages: Sequence[JoinedMessage]) -> list[JoinedMessage]:
@@ -85,6 +92,7 @@ def _statuses(recording: Recording, messages: Sequence[JoinedMessage], trial: Tr
     """
     reference_runs = [event.reference_run for event in events_of(recording, ReferenceRunEnded)]
     for position, (request, answer) in enumerate(zip(_requests_in(messages), trial.answers, strict=False)):
+        # Outside a race, each further answer belongs to a retry of the same request.
         name = trial.requests[position if trial.race else 0]
         usual = [reference_run.answers[0] for reference_run in reference_runs if reference_run.requests == [name]]
         label = answer.status

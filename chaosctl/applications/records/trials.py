@@ -10,6 +10,14 @@ The file follows the order of a run: changes and reference runs, the `WarmUp`, a
 Most changes are in the *cells* of a row. A cell is one value under a *path*, which is a column or a field within JSON,
 such as "doc.owner" (`reference/rows.py`). An *effect* is a query of the user that lists one ID each time that something
 has happened. A *reading* is one look at the data of the servers.
+
+The *scenario* is the user's test, whose requests we try. A *program* runs the user's code, a *server* is a database or
+a broker, and a *stub* stands in for an outside service. Each request has a unique *ID* in its data, by which we
+recognise its rows and messages. A *label* is the short name of a message, such as "INSERT orders".
+
+A purchase that takes 2 from the stock is recorded as:
+
+    Change(table="stock", verb="changed", cells={"count": (10.0, 8.0)})
 """
 
 import re
@@ -52,6 +60,7 @@ _SQL_LABEL = re.compile(
     r"(^|; )((SELECT|INSERT|UPDATE|DELETE|REPLACE|MERGE|TRUNCATE|CALL|COPY|COMMIT|PREPARE|ROLLBACK) [^/]"
     r"|(SQL|DO|EXECUTE|LOAD|XA)\b)"
 )
+"""Matches a label with a statement of SQL. `[^/]` tells "DELETE orders" from the HTTP call "DELETE /orders"."""
 
 
 class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -124,6 +133,7 @@ class Answer(FrozenRecord, frozen=True, kw_only=True):
 
     @property
     def is_refusal(self) -> bool:
+        """Whether the request was turned down. That includes a 5xx which the scenario expects."""
         return not self.is_error and self.status.startswith(("4", "5", "refused"))
 
 
@@ -364,6 +374,7 @@ class WarmUp(Record, kw_only=True):
         return bool(servers - {dest for _, dest in self.links})
 
     def request(self, name: str) -> KnownRequest:
+        """Return the request with this name, or an empty record if the warm-up has not seen it."""
         return next((each for each in self.requests if each.name == name), KnownRequest(name=name))
 
     @property
@@ -440,6 +451,7 @@ class StackTrace(msgspec.Struct, frozen=True):
 
 
 MAX_TRIAL_MESSAGES = 2000
+"""The most messages that the record of one trial lists."""
 
 NO_REFERENCE_FOR_LEADER = "no reference run had shown what another replica writes"
 
@@ -604,6 +616,7 @@ class Trial(FrozenRecord, frozen=True, kw_only=True):
         if self.recovery.is_cut_short:
             return True
         if self.in_doubt:
+            # An open two-phase commit ends the wait for late work, so only the wait for its branches counts.
             return not self.in_doubt.is_proven
         return self.waiting.is_cut_short
 
@@ -695,6 +708,7 @@ class TrialEvent(RunnerEvent):
     @classmethod
     def from_row(cls, row: EventRow) -> Self:
         try:
+            # `Trial.fault` is a pydantic model, which the base class cannot decode, so we decode the trial first.
             trial = from_plain(row.fields.get("trial"), Trial)
         except msgspec.ValidationError as error:
             raise MalformedEventError(f'event "{row.event}" of {row.node}: {error}') from None

@@ -1,13 +1,16 @@
 """What does a request change without a fault, and which of the changes during a trial belong to that request?
 
-`ReferenceBehavior` holds the reference runs, and `RequestScope` uses them to tell a request's changes from all others.
+A *reference run* sends a request without a fault, and a *trial* sends it with one. `ReferenceBehavior` holds the
+reference runs, and `RequestScope` uses them to tell a request's changes from all others.
 
 Only a healthy application is a valid reference. So if a reference run differs after a fault, the runner restarts the
 programs and begins a new *series* of runs. A value counts as varying only if it varies within one series,
 or if it is the name of a process (`process_names.py`).
 
 A row is *foreign* if it carries the ID of an earlier request, and no ID of the requests under test. The *kind* of a
-change is its store, table and verb, such as ("table", "orders", "new"). `rows.py` explains cells and traits.
+change is its store, table and verb, such as ("table", "orders", "new"). Its *cells* are the values that differ, and its
+*traits* are further facts, such as the order in an array. A Redis key is a row too, with its name as the `table`. So is
+a call to a *stub*, which stands in for an outside service. What even the idle application uses is *polled*.
 """
 
 from collections import Counter, defaultdict
@@ -51,7 +54,7 @@ def is_among(table: str, names: Collection[str]) -> bool:
     bare_table = bare_name(table)
     for name in names:
         pattern = bare_name(name)
-        is_too_wide = pattern.startswith("*")
+        is_too_wide = pattern.startswith("*")  # The key "cart.*" has the bare name "*", which matches any table.
         if bare_table == pattern or (not is_too_wide and fnmatchcase(bare_table, pattern)):
             return True
     return False
@@ -63,7 +66,10 @@ def tables_among(tables: Iterable[str], names: Collection[str]) -> set[str]:
 
 
 def is_like(answer: Answer, expected: Sequence[Answer]) -> bool:
-    """Return whether an answer has an expected status, and also the expected shape unless that shape varies."""
+    """Return whether an answer has an expected status, and also the expected shape unless that shape varies.
+
+    The *shape* is the top-level keys of a JSON body, which can reveal an error with status 200.
+    """
     if answer.is_error:
         return False
     shapes = {each.shape for each in expected if each.status == answer.status}
@@ -144,6 +150,7 @@ class ReferenceBehavior:
         view = self._views.setdefault(
             tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names], self._matters)
         )
+        # A cached view may be out of date, because callers can replace these attributes.
         view.warm_up = self.warm_up
         view.runs = self.runs
         view.trials = self.trials
@@ -195,6 +202,7 @@ class ReferenceBehavior:
         """Return whether a trait, such as "order in doc", is about a column of which any part is ignored."""
         for prefix in Trait:
             if name.startswith(prefix):
+                # With the suffix ENTRIES, `is_ignored` asks about all parts of the column.
                 return self.is_ignored(f"{table}.{name.removeprefix(prefix)}{ENTRIES}")
         return False
 
@@ -224,6 +232,7 @@ class RequestScope:
         """
         self._harmless_foreign_changes = _foreign(changes)
         """The changes to rows of earlier requests that were seen without a fault."""
+        # A foreign change that comes only in some runs is tied to no request, so we learn those from all requests.
         for name in {run.requests[0] for run in reference.runs} | requests:
             always, sometimes = _foreign_changes(reference.runs_of([name]))
             self._harmless_foreign_changes += sometimes
@@ -302,6 +311,7 @@ class RequestScope:
     def _happens_when_idle(self, change: Change) -> bool:
         """Return whether the application makes changes like this one even without any request."""
         idle_changes = self._warm_up.idle_changes
+        # Our ID counts only in a new row. An update of our row may still be the routine work of a timer.
         has_request_id = change.is_foreign or (change.has_own_id and change.verb == "new")
         if has_request_id:  # Such a row is no heartbeat, unless the idle application writes rows with IDs too.
             return _resembles(change, _foreign(idle_changes))
@@ -315,6 +325,7 @@ class RequestScope:
         if change.verb != "new" or kind_of(change) in self._kinds_of_requests:
             return False
         heartbeats = kinds_of(each for each in self._warm_up.idle_changes if not each.is_foreign)
+        # `idle_stamped` has the tables whose heartbeat only sets a time to now, which makes no change.
         return ("table", change.table, "changed") in heartbeats or change.table in self._warm_up.idle_stamped
 
     def _is_lease(self, change: Change) -> bool:
@@ -334,7 +345,8 @@ class RequestScope:
         if (change.store, change.verb) == ("effect", "gone"):
             return False  # An effect lists what has happened, so more work can only add to it.
         if change.is_foreign:
-            return self._belongs_to_others(change) and not change.is_settled
+            return self._belongs_to_others(change) and not change.is_settled  # Its request was not over.
+        # The row has no ID of an earlier request. It may still be an old job that a worker takes from its queue.
         may_be_ours = change.verb == "new" or change.table in self.tables or change.has_own_id
         return not may_be_ours and is_among(change.table, self.queues)
 
@@ -371,6 +383,7 @@ class RequestScope:
 
     def _may_be_queue(self, change: Change) -> bool:
         """Return whether a Redis key may belong to a job queue, such as that of Celery."""
+        # A key that is named after a request's ID is that request's data.
         if change.store != "redis" or "{id}" in change.table:
             return False
         # Besides its queues, a queue library keeps internal keys: some that no request uses, and results or heartbeats
@@ -401,6 +414,7 @@ class RequestScope:
         We start from the keys that are polled, or that programs of different roles use, because work is handed on
         there. Then we add every key that a Redis script or a worker writes in one message with a key found so far.
         """
+        # Without a worker, a poll is weaker evidence, so the stricter test of `queues` applies.
         polled = self._warm_up.polled if self._warm_up.has_worker else self.queues
         keys = {key for key, roles in self._roles_by_key.items() if key in polled or len(roles) > 1}
         while linked := self._written_together_with(keys) - keys:

@@ -1,5 +1,8 @@
 """Which changes does a trial have that a reference run lacks, and the other way round?
 
+A *trial* sends a request with a fault, and a *reference run* sends it without. A *change* is a row that is new, changed
+or gone. Its *cells* have the old and the new value at each *path*, which is a column or a JSON field.
+
 Even without a fault, no two requests write the same values. So each column is compared by the most exact *projection*
 on which all reference runs agree. A projection keeps one aspect of a value, such as by how much it has moved
 (`projections.py`). If `stock.count` went from 10 to 8 in one run and from 8 to 6 in the next,
@@ -148,7 +151,10 @@ class DataComparison:
         return [change for change in steady if change.verb != "changed" or self.project(change)]
 
     def without_clock(self, changes: Iterable[Change]) -> list[Change]:
-        """Return the changes without times that only follow the clock, and without rows that have nothing else."""
+        """Return the changes without times that only follow the clock, and without rows that have nothing else.
+
+        A time follows the clock if it moves by a short step that varies between runs, as a sliding expiry does.
+        """
         kept = []
         for change in changes:
             cells = dict(change.cells)
@@ -172,7 +178,7 @@ class DataComparison:
         for path, (old, new) in pairs:
             known_path = self._known_path(kind, path)
             # A path that no reference run has changed has no projection. We keep its presence, so that it shows as a
-            # difference, unless the update only replaces the name of a process.
+            # difference, unless the update only replaces the name of a process, as "w17" by "w42" after a restart.
             if_unknown = None if self._process_names.is_renaming(table, known_path, old, new) else PRESENCE
             if projection := self.projections.get((kind, known_path), if_unknown):
                 projected[known_path] = projection.apply(old, new)
@@ -217,8 +223,10 @@ class DataComparison:
         cells_by_run = [cells_at(path, rows) for rows in self.rows_by_run(kind)]
         _store, table, _verb = kind
         for projection in projections_for(cells_by_run, self._process_names.words[table, path]):
+            # ENTRIES has checksums of the items in a JSON column. They are compared exactly or not at all, because the
+            # other paths of that column already compare the parts of the items.
             if path.endswith(ENTRIES) and not projection.is_exact:
-                continue  # The other paths of the column already compare the parts of its entries.
+                continue
             if self._runs_agree_at(kind, path, projection.apply):
                 return projection
         return None

@@ -5,6 +5,10 @@ The user writes the same names in `expect.matters`, `expect.ignore` and `expect.
     orders            There are too many or too few rows, calls or keys.
     users.balance     A column has another value, or its update is missing or extra.
     jobs.meta.tries   The same for a field within JSON.
+
+A *trial* has sent a request with a fault, and a *reference run* without. Their `Mismatch` has the *surplus* rows, which
+only the trial has, and the *missing* rows, which only the reference run has. Two rows have the same *kind* if they are
+in one table, and both are new, changed or gone. A *cell* is the value at a *path*: a column or a JSON field.
 """
 
 from collections.abc import Iterable, Iterator
@@ -36,6 +40,7 @@ def name_of(row: Change, path: str) -> str:
 
     The label of a call and the value of a Redis key have no name of their own, so they get that of the stub or key.
     """
+    # "tags.(entries)", "tags.length" and "tags[]" are the checksums, the length and the items of the array "tags".
     path = path.removesuffix(ENTRIES).removesuffix(LENGTH).replace("[]", "")
     is_redis_value = row.store == "redis" and path == "value"
     if path == CALL_LABEL or is_redis_value:
@@ -69,8 +74,9 @@ def _differences(mismatch: Mismatch, comparison: DataComparison) -> Iterator[tup
             fewest_paths = min(paths_by_candidate, key=len)
             most_similar = more.pop(paths_by_candidate.index(fewest_paths))
             yield [row, most_similar], _names_of(row, fewest_paths)
-        for row in more:
+        for row in more:  # The loop above has removed all rows that have a partner.
             if row.verb == "changed":
+                # Name the cells that are compared, or all cells if none is.
                 updated_paths = list(comparison.project(row) or row.cells)
                 yield [row], _names_of(row, updated_paths)
             else:

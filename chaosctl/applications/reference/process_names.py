@@ -10,6 +10,9 @@ the word, and never by the name of its column (`execution/more_references.py` ma
     growing harm        10   10   10     11           12   13
 
 A `ProcessName` holds the position of the word and not its value, so it is true of every instance of the application.
+
+Each entry of that table is a *reference run*: a request without a fault. Only the run after the first restart, with
+"w42", is marked `begins_series`. So the last three runs form one *series*, although a restart lies between them.
 """
 
 from collections import defaultdict
@@ -53,14 +56,14 @@ def proven_names(runs: Sequence[ReferenceRun]) -> Iterator[ProcessName]:
     for request in {run.requests[0] for run in runs if run.begins_series}:
         own = [run for run in runs if run.requests == [request]]
         starts = [number for number, run in enumerate(own) if run.begins_series]
-        words = list(map(_words_by_position, own))
+        words_by_run = list(map(_words_by_position, own))
         for start in starts:
-            # The proof needs three runs in one series: after a restart, after another, and then without one.
+            # The proof needs three runs in one series: `first` (w42), `second` (w58) and `repeated` (w58).
             if start + 2 >= len(own) or start + 1 in starts or start + 2 in starts:
                 continue
-            before_restarts = words[: starts[0]]
-            first, second, repeated = words[start : start + 3]
-            for name, usual in words[0].items():
+            before_restarts = words_by_run[: starts[0]]
+            first, second, repeated = words_by_run[start : start + 3]
+            for name, usual in words_by_run[0].items():
                 is_steady = all(run[name] == usual for run in before_restarts) and second[name] == repeated[name]
                 is_new_each_time = _is_new_each_time(usual, first[name], second[name])
                 if is_steady and is_new_each_time:

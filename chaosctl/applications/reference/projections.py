@@ -10,6 +10,11 @@ A *projection* reduces the old and the new value of a cell to the part that must
     words         notes.text: "order 17 costs -5"           "order", "costs" and "-5"
     growth        notes.text: "a b" -> "a b c"              one more word
     presence      orders.id                                 that there is a value
+
+The caller takes the first projection on which all *reference runs* agree, which have sent the request without a fault.
+
+A time is a `Moment`: `at_s` counts from 1970, and `ahead_s` from the start of its request, so "in one hour" has an
+`ahead_s` of 3600 in every run. Times within TOLERANCE_S count as equal. A *step* is by how much a value has moved.
 """
 
 from calendar import monthrange
@@ -107,7 +112,8 @@ def short_step_s(old: Cell, new: Cell) -> float | None:
     step = step_s(old, new)
     if not step or abs(step) >= LONG_STEP_S:
         return None
-    jumps_into_future = old.ahead_s <= 1 and new.ahead_s > 2 * TOLERANCE_S
+    was_in_past = old.ahead_s <= 1  # The request's first second still counts as the past.
+    jumps_into_future = was_in_past and new.ahead_s > 2 * TOLERANCE_S
     if jumps_into_future or _is_on_the_minute(old, new):
         return None
     return step
@@ -162,6 +168,7 @@ class _KnownTimes:
     def by_difference(self, old: Cell, new: Cell) -> object:
         """Return by how much a number or a time has moved. For any other cell, return its value."""
         if isinstance(old, float) and isinstance(new, float):
+            # Round away the error of floats, so that 0.3 - 0.2 equals 0.2 - 0.1.
             whole_digits = len(f"{max(abs(old), abs(new)):.0f}")
             reliable_decimals = max(0, 15 - whole_digits)  # A float has 15 reliable digits.
             wanted_decimals = max(6, 2 - floor(log10(abs(new - old) or 1)))  # The smallest step keeps three digits.
@@ -169,7 +176,7 @@ class _KnownTimes:
         step = step_s(old, new)
         if not step:
             return self.by_value(old, new)
-        if _is_on_the_minute(old, new):
+        if _is_on_the_minute(old, new):  # Times from a calendar get no tolerance.
             return step
         for known in self._long_steps_s:
             if abs(known - step) < TOLERANCE_S:
@@ -186,12 +193,13 @@ class _KnownTimes:
         for known in self._relative_times:
             if known.at_s == new.at_s or abs(known.ahead_s - new.ahead_s) < TOLERANCE_S:
                 return known
-        return Moment(new.at_s, 0)
+        return Moment(new.at_s, ahead_s=0)  # A fixed or unknown time is compared by `at_s` alone.
 
 
 def _is_same_date_a_day_later(known: Moment, new: Moment) -> bool:
     """Return whether midnight in UTC has come between two requests that write a date such as "today"."""
     known_start_s = known.at_s - known.ahead_s
+    # We know only when the new request began. It may have written its date up to TOLERANCE_S later.
     new_end_s = new.at_s - new.ahead_s + TOLERANCE_S
     has_midnight_passed = new_end_s // DAY_S > known_start_s // DAY_S
     return has_midnight_passed and new.at_s - known.at_s == DAY_S

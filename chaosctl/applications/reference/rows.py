@@ -9,6 +9,9 @@ values belong to one item of an array, so a further cell, doc.(entries), has a c
 
 A *trait* is a fact about the change that its cells leave out, such as the primary key of the row or the order of the
 tags. Traits are weaker evidence than cells, so the oracle compares them apart (`oracle/rules/traits.py`).
+
+Each request has a unique *ID* in its data, such as "u7f3..." above. A row that has only IDs of earlier requests is
+*foreign*. A `Moment` has a time both since 1970 (`at_s`) and since the start of the request (`ahead_s`).
 """
 
 import json
@@ -31,6 +34,7 @@ from chaosctl.support.masking import mask
 
 ID = "<id>"
 DIGEST_MARK = "#"
+"""Begins the digest by which `redaction.py` later replaces a word."""
 
 WORD = re.compile(r"[\w<>#]+")
 
@@ -65,7 +69,9 @@ _ANY_ID = re.compile(r"u[0-9][0-9a-f]{14}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::[\d.]+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 _DAY = re.compile(r"\d{4}-\d\d-\d\d")
 _AMOUNT = re.compile(r"([-+]?)[$€£]?(\d{1,30}(?:\.\d+)?)(?: ?[^\d\s]{1,8})?")
+"""Matches "-$12.50" or "3 kg", and captures the sign and the digits."""
 WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
+"""Splits a text without losing a character: each word keeps the spaces and signs before it."""
 _FIELD = re.compile(r"[A-Za-z_$@(][A-Za-z_ .)\[\]-]{0,39}\d{0,2}")
 """Matches a key of a JSON object that looks like the name of a field. Any other key is data, such as an ID."""
 
@@ -218,7 +224,7 @@ class Flattener:
 
     def _embedded_times(self, value: object) -> list[float]:
         """Return the times within a text, or a number that looks like a time, except for those that mean "now"."""
-        if isinstance(value, str) and _DATE.fullmatch(value):
+        if isinstance(value, str) and _DATE.fullmatch(value):  # Its cell already has this time.
             return []
         candidates = [value] if isinstance(value, int | float) else _DATE.findall(str(value))
         cells = [self._cell(candidate) for candidate in candidates]
@@ -227,9 +233,12 @@ class Flattener:
     def _changed_cells(self, old: Row, new: Row) -> dict[str, tuple[Cell, Cell]]:
         """Return the old and the new value at each path that differs.
 
-        The plain differences come first. We then add the steps of amounts in texts, reduce each collection to the items
-        that it has lost and gained, and add the checksums of entries. Last come the columns whose change flattening has
-        hidden.
+        The plain differences come first. Four refinements follow, in this order:
+
+            price: "$10" -> "$12"        adds price.step = 2
+            tags: ["a"] -> ["a", "b"]    reduces tags[] to what it has lost and gained: "" -> "b"
+            the same                     adds tags.(entries), with a checksum for "b"
+            owner: one ID -> another     adds owner, although both values are flattened to "<id>"
         """
         old_leaves, new_leaves = self._leaves_by_path(old), self._leaves_by_path(new)
         before, after = _as_cells(old_leaves), _as_cells(new_leaves)
@@ -253,6 +262,9 @@ class Flattener:
         """Yield the cell "(entries)" of each column: a checksum for each entry that has come, gone or changed.
 
         The old amount of each entry is subtracted from its new amount, so the entries that have stayed cancel out.
+
+        From {"u7f3...": 3, "u9a1...": 1} to {"u7f3...": 5, "u9a1...": 1}, only the checksum of ("<id>", 2) remains. The
+        IDs keep the two entries apart, but stay out of the checksum, which must be equal for another request.
         """
         for column, value in new.items():
             amounts_by_entry: defaultdict[tuple[str, ...], list[float]] = defaultdict(list)
@@ -286,7 +298,7 @@ class Flattener:
         name = str(self._cell(key))
         ids = self._ids_in((key, value))
         match list(self._leaves("", value, depth)):
-            case [("", float(number))] if key is not None:
+            case [("", float(number))] if key is not None:  # A member whose value is a plain number.
                 return (name, *ids), number
             case leaves:
                 content = sorted(f"{path} {leaf}" for path, leaf in leaves)
@@ -425,7 +437,8 @@ def _without_kept_text(old: Cell, new: Cell) -> tuple[Cell, Cell]:
 def _has_changed(old: Cell, new: Cell) -> bool:
     """Return whether two values differ. A recent time that is only set to now, such as `updated_at`, does not."""
     if isinstance(old, Moment) and isinstance(new, Moment):
-        is_set_to_now = -DAY_S < old.ahead_s <= 1 and abs(new.ahead_s) < TOLERANCE_S
+        was_recent = -DAY_S < old.ahead_s <= 1  # The request's first second still counts as the past.
+        is_set_to_now = was_recent and abs(new.ahead_s) < TOLERANCE_S
         return abs(new.at_s - old.at_s) >= MIN_STEP_S and not is_set_to_now
     return old != new
 
@@ -434,7 +447,7 @@ def _steps_in_texts(cells: dict[str, tuple[Cell, Cell]]) -> Iterator[tuple[str, 
     """Yield by how much each amount in a text such as "$12.50" has moved, because redaction will hide its digits."""
     for path, (old, new) in list(cells.items()):
         is_text = isinstance(old, str) or isinstance(new, str)
-        if not is_text or f"{path}.sum" in cells:
+        if not is_text or f"{path}.sum" in cells:  # The sum of a collection already shows its step.
             continue
         old_amount, new_amount = _amount_in(old), _amount_in(new)
         if old_amount is not None and new_amount is not None:

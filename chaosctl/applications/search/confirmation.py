@@ -7,6 +7,9 @@ No other trial begins meanwhile, so the user sees the finding early, and a searc
 A *difference to review* is a difference in data that neither `expect.matters` nor `expect.ignore` names. Its trial is
 repeated too, so that no new search is needed if the user then says that the data matters. These repetitions wait until
 the plan has run, because they decide nothing yet, and only then do we know which trial shows each difference best.
+
+A *worker* stands for one instance of the application. In calls to the pool, `repeats=True` selects the workers that
+repeat suspects, and otherwise those that run the plan. A *cause* is what the suspects of one bug probably share.
 """
 
 from chaosctl.applications.experiment.trials import TrialTable
@@ -52,7 +55,8 @@ class Confirmer:
             confirmed = [again[each.name] for each in suspects if each.name in again]
             untried = [each for each in suspects[:MAX_SUSPECTS_PER_CAUSE] if each.name not in repeated]
             is_certain = any(not each.symptom.doubt for each in confirmed)
-            # Once the cause is confirmed with a doubt, only a suspect that could prove the bug is worth repeating.
+            # Once the cause is confirmed with a doubt, only a suspect that could prove the bug is worth repeating. A
+            # suspect that `is_cut_short` has waited only briefly for late work, so its lack of a doubt means little.
             if confirmed:
                 untried = [each for each in untried if not (each.symptom.doubt or each.is_cut_short)]
             if untried and not is_certain:
@@ -90,12 +94,15 @@ class Confirmer:
         may_more_come = any(worker.has_machine for worker in self._pool.active(repeats=False))
         for worker in self._pool.active(repeats=True):
             if trial and worker.is_idle:
+                # Without known causes, the trial shortens none of its waits.
                 worker.give(trial, Try(trial.name, repetition_of(trial), known_causes=set()))
             elif not (trial or worker.trial or may_more_come):
                 worker.dismiss()
 
     def _next_trial(self) -> PlannedTrial | None:
-        if not self._schedule.basis or self._schedule.is_verdict_due():
+        """Return the next trial to repeat, or None if there is none, or if the search should end at once."""
+        has_plan = self._schedule.basis is not None
+        if not has_plan or self._schedule.is_verdict_due():
             return None
         names = self.waiting_suspects()
         if not (names or self._schedule.has_trials()):

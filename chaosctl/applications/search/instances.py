@@ -1,11 +1,15 @@
 """Starts the process of an instance (`instance.py`) on this machine, or as a job on a Dask cluster.
 
-Either way, the instance's reports go to a listener, and the last report is always `InstanceEnded`. A local process is
+An *instance* is one copy of the application under test. The search sends it *orders*, and it answers with *reports*.
+
+The instance's reports go to a listener, and the last report is always `InstanceEnded`. A local process is
 killed if its *pulse* stops, which is the empty line that it writes every second.
 
 On a cluster, a Dask job starts the process on its worker, and relays orders and reports through two queues of the
 scheduler. At the end, the job sends the folder of the run as an archive. The search and the job exchange heartbeats,
 and each gives up if the other is silent. In this file, a *worker* is always a worker of Dask.
+
+So a line passes: search <-> `_RemoteInstance` <-> `_Channel` <-> `_relay` <-> `LocalInstance` <-> process.
 """
 
 import asyncio
@@ -123,6 +127,7 @@ class LocalInstance:
             self._process.stdin.flush()
 
     def interrupt(self) -> None:
+        # An instance that is still starting loses its extra time. Closing stdin is the signal to end.
         self._pulses_left = min(self._pulses_left, MAX_MISSED_PULSES)
         assert self._process.stdin, "it is a pipe"
         with suppress(OSError):
@@ -161,8 +166,8 @@ class LocalInstance:
             failure = Failed(f"the process that ran the application {how}.")
         self._has_ended.set()
         self._watchdog.join()
-        self.interrupt()
-        listener(InstanceEnded(failure, bool(status), folder))
+        self.interrupt()  # The process has ended, so this only closes our end of its stdin.
+        listener(InstanceEnded(failure, is_killed=bool(status), folder=folder))
 
 
 class Cluster:
@@ -304,7 +309,7 @@ class _RemoteInstance:
         cancels it when the last reference to `future` is dropped.
         """
         while True:
-            was_done = future.done()
+            was_done = future.done()  # Ask before reading, or we could miss the last report of a job that just ends.
             for line in channel.get():
                 report = decode(line, Report | InstanceEnded)
                 if isinstance(report, InstanceEnded):
@@ -334,6 +339,7 @@ class _Channel:
         self._outgoing, self._incoming = Queue(outgoing, client), Queue(incoming, client)
         self._sent_s = 0.0
         self.heard_s: float | None = None
+        """When the last line arrived. It is None until the first, as while the job still waits for a worker."""
 
     @property
     def is_silent(self) -> bool:
@@ -384,6 +390,7 @@ def _run_on_worker(name: str) -> None:
     with closing(_Channel(get_client(), f"{name}-reports", f"{name}-orders")) as channel:
         # The first line in the channel is the `Job`. If a worker is lost, Dask calls this function again on another
         # worker, but that line is gone by then. We do nothing in that case, because the search starts a new job itself.
+        # Nor do we start if a second line is waiting, which can only be an interruption.
         lines = channel.get()
         if len(lines) != 1 or not lines[0].startswith('{"type":"Job"'):
             return
@@ -391,6 +398,7 @@ def _run_on_worker(name: str) -> None:
             os.chmod(results, 0o711)  # noqa: S103 - servers may run as other users.
             job = replace(decode(lines[0], Job), results=results, is_temporary=True)
             ended = _relay(job, channel)
+            # An ordinary run reports its folder only at its end, so after an error we must look for that folder.
             latest_runs = (str(link.resolve()) for link in Path(results).glob(f"*/{LATEST_LINK}"))
             folder = ended.folder or next(latest_runs, "")
             archive = io.BytesIO()

@@ -3,6 +3,10 @@
 Each instance has its own servers and data, but its programs may still use a fixed port or file. There are three signs:
 an instance reports it (`sharing.py`), a second instance does not start, or its warm-up differs from that of the first.
 The trials that may have been disturbed are then run again, and the search goes on with fewer instances.
+
+A `Worker` stands for one instance. It `has_machine` once its process starts, is `up` once the user's scenario has
+passed, and `is_warm` once we have admitted its *warm-up*, in which it watches the application without faults. The first
+warm-up is the `basis` of the plan. A worker with `repeats` runs *suspects* again: the trials that went wrong.
 """
 
 import time
@@ -89,6 +93,7 @@ class InterferenceGuard:
             if worker.ran_concurrently and not worker.up.is_like(first):
                 self._reject(worker, "another one does not work like the first, as with a fixed port")
                 return
+            # A worker reports `up` twice, and only the second report has its warm-up.
             worker.is_warm = worker.up.warm_up is not None
             if sum(each.is_warm for each in self._pool.active()) > 1:
                 self._can_coexist = True
@@ -120,6 +125,7 @@ class InterferenceGuard:
         remaining_count = max(1, len(self._pool.active(repeats=False)))
         if remaining_count < self._pool.max_workers:
             self._pool.max_workers = remaining_count
+            # `record.workers` is the most instances that have run trials at the same time.
             verb = "went on" if self._record.workers > remaining_count else "ran"
             self._bookkeeper.remark(f"Only {count_text(remaining_count, 'instance')} of the application {verb}: {why}.")
 
@@ -134,6 +140,8 @@ class InterferenceGuard:
             worker.is_disturbed = True
             worker.results = [result for result in worker.results if result.trial.name not in doubtful]
             if worker.has_ended:
+                # Even earlier trials may not count in a disturbed run, which only its recording shows
+                # (`counted_trials`).
                 worker.results = self._bookkeeper.recorded_results(worker)
             else:
                 worker.dismiss(is_urgent=True)

@@ -7,6 +7,14 @@ An instance is *lost* if it is killed, freezes or fails. Its recorded trials sti
 running is given out again. The search always ends, because only a few instances may fail without a result.
 
 Results are kept only in the workers. So dropping a result from its worker is enough to make that trial run again.
+
+An *instance* is one copy of the application, with its own servers. Its worker goes through these states:
+
+    has_machine    its process has started, which may take long on a cluster
+    up             the user's scenario has passed once
+    is_warm        it has watched the application without faults (the *warm-up*), and may take trials
+    is_leaving     it was dismissed, or ends by itself because the application is broken
+    has_ended      its process is gone
 """
 
 import queue
@@ -119,7 +127,7 @@ class WorkerPool:
             return True
         if self.max_workers <= 1:
             return False
-        if self._capacity is None:
+        if self._capacity is None:  # The schedule keeps to `max_workers`, and a worker that repeats comes on top.
             return True
         return (repeats or self._capacity.has_idle_cpu()) and self._capacity.has_memory(present_count)
 
@@ -151,7 +159,8 @@ class WorkerPool:
     def share_trial_cache(self) -> None:
         """Merge what the instances have learned after their trials, and send it to every idle worker.
 
-        Unlike the cache of a warm-up, it also goes to the worker that repeats suspects. `TrialCache` says why.
+        Unlike the cache of a warm-up, it also goes to the worker that repeats suspects, because nothing in it can
+        confirm a false finding.
         """
         caches = (worker.results[-1].done.cache for worker in self.workers if worker.results)
         cache = reduce(TrialCache.plus, caches, TrialCache())
@@ -200,10 +209,13 @@ class WorkerPool:
     def note_ended(self, worker: Worker, ended: InstanceEnded) -> None:
         """Keep those results of a worker that count, and set its `failure` if it was lost."""
         worker.has_ended = True
+        # From a cluster, the run's folder arrives as an archive.
         ended = unpack(ended, self._results_folder(), self._bookkeeper.record.experiment)
         if ended.folder and not worker.folder:
             self._note_folder(worker, Path(ended.folder))
         failure = ended.failure
+        # Bad input ends the search. During a warm-up, another instance may be to blame, so the caller decides on that,
+        # unless the error names an `override`: a setting with which the search can start again.
         if failure and failure.exit_code == BadInput.exit_code and (worker.is_warm or failure.override):
             self.bad_input = failure
 
@@ -216,6 +228,7 @@ class WorkerPool:
 
         if worker.is_disturbed:  # The search itself has ended this worker, so it was not lost.
             return
+        # A worker that ends unasked is always lost. A leaving worker is lost only if it had trials and then went wrong.
         has_lost_trials = len(worker.results) < reported_count
         has_failed_after_trials = bool(ended.failure and worker.results)
         if has_lost_trials or has_failed_after_trials or not worker.is_leaving:

@@ -95,6 +95,7 @@ class Network:
         """Decide whether and when a message that is sent now arrives."""
         if self._effects and message.source != message.dest:  # No fault separates a node from itself.
             effects = [effect for effect in self._effects if effect.selects(message)]
+            # On an ordered link, even a message that no effect selects must wait behind those that are held.
             if effects or (message.source, message.dest) in self._holders:
                 return self._apply_effects(message, now_ns, effects)
 
@@ -109,6 +110,9 @@ class Network:
 
         The proxy afterwards passes the message's bytes to `route`, like all other bytes. The latency of the link and
         all other effects apply there, so this method must not apply them too.
+
+        The rest of the decision is written into `labelled`: which faults have hit it, the status with which to refuse
+        it, and whether a reset is silent.
         """
         if not self._effects:
             return 0
@@ -116,6 +120,8 @@ class Network:
         delay_ns = 0
         is_reset = False
         for effect in self._effects:
+            # A burst of resets wants only the messages that carry the ID of a client's request. A status can answer
+            # only an HTTP request or a mail. We ask `selects` last, because it also counts the message.
             is_unfit = (effect.needs_id and not labelled.ids) or (effect.status and not labelled.is_refusable)
             if not effect.selects_by_label or is_unfit or not effect.selects(message):
                 continue
@@ -172,6 +178,7 @@ class Network:
         """Return whether `route` would let TCP data over this link arrive at once, and no fault would count it."""
         if self._effects and any(effect.matches(source, dest, TCP_DATA) for effect in self._effects):
             return False
+        # After a power cut, the proxy must check for each connection whether its sender is gone.
         return not self.power_cuts.get(source) and self._links[source, dest, TCP_DATA].fixed_ns == 0
 
     def bandwidth(self, source: str, dest: str) -> float | None:
@@ -202,6 +209,8 @@ class Network:
             affects_packets = self._packet_network.add_effect(effect)
             if affects_packets and effect.is_packet_level:
                 return  # The effect must not also lose or duplicate the requests of clients. See `delegate_to`.
+        # A half-open fault (`forgets`) and some resets also hit connections that carry no data, which `route` never
+        # sees. With a label, they instead wait for that message.
         if (effect.forgets or effect.resets_idle) and not effect.selects_by_label:
             self.end_connections(effect)
         self._effects.append(effect)
@@ -255,7 +264,7 @@ class Network:
         if holding is not None:
             if self._is_ordered:
                 self._holders[ends] = holding
-                self._last_arrival_ns.setdefault(ends, now_ns)
+                self._last_arrival_ns.setdefault(ends, now_ns)  # Tells `_in_order` that a message has waited here.
             if message.id != NOT_KEPT:
                 holding.held_messages.append(HeldMessage(message, effects))
             holding.affected_count += 1
@@ -299,6 +308,7 @@ class Network:
         if not self._is_ordered or not times_ns:
             return tuple(times_ns)
         ends = (message.source, message.dest)
+        # If nothing has ever waited on this link, a message without latency cannot overtake another.
         if ends not in self._last_arrival_ns and max(times_ns) <= now_ns:
             return tuple(times_ns)
         # The message must arrive later than now. Otherwise the caller would deliver it at once, ahead of an earlier

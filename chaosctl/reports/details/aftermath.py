@@ -8,8 +8,9 @@ And a run can pass every check although the system is worse off than before:
 
     But latency stayed high after crash: the median was 352 ms at the end, and 2.5 ms before the faults.
 
-This module also tells how a real program was crashed, if the crash struck at one of its file calls. Some of these runs
-are stepwise: they wait for the system to recover after each *step*, which is a group of faults that act together.
+This module also tells how a real program was crashed, if the crash struck at a *point*: the moment just before or after
+one of its file calls, such as "unlink log:pre". Some of these runs are stepwise: they wait for the system to recover
+after each *step*, which is a group of faults that act together.
 """
 
 from collections.abc import Iterator, Sequence
@@ -140,7 +141,7 @@ def file_call_sentences(run: StoredRun) -> Iterator[str]:
         own_passes = [each for each in passes if each.node in row.targets]
         if own_passes:
             yield _last_calls_sentence(own_passes[-1], row.fault)
-        if row.fault.sole_copy:
+        if row.fault.sole_copy:  # The plan kept the other replicas from repairing what this node lost.
             yield f"Of the majority that returned first, only {name_nodes(row.targets)} had seen the last writes."
 
 
@@ -163,12 +164,12 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
 
 def _last_calls_sentence(reached: PointReached, crash: Crash) -> str:
     """Return a sentence that lists the last file calls of a node, and ends with the crash."""
-    phase, step, side = split_point(reached.point)
-    if file := torn_file(reached.point):
-        step = f"sync {file}"
+    phase, file_call, side = split_point(reached.point)
+    if file := torn_file(reached.point):  # "tear log" is our name for a sync that keeps only part of an append.
+        file_call = f"sync {file}"
     kill = "POWER CUT" if crash.disk == POWER_CUT else "KILL"
-    calls = [*reached.file_calls, f"{kill} (before {step})" if side == "pre" else kill]
-    while len(", ".join(calls)) > MAX_CALLS_CHARS and len(calls) > 2:
+    calls = [*reached.file_calls, f"{kill} (before {file_call})" if side == "pre" else kill]
+    while len(", ".join(calls)) > MAX_CALLS_CHARS and len(calls) > 2:  # Keep the crash and the call before it.
         del calls[0]
     return f"The last file calls of {reached.node}{PHASES.get(phase, '')}: {', '.join(calls)}."
 
@@ -190,6 +191,7 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
         slow_ns = max(rise * usual_ns, usual_ns + MIN_RISE_NS)
         last_count = max(MIN_ANSWERS, int(LAST_SHARE * len(after)))
         last = after[-last_count:]
+        # The very last answers must be slow too. Otherwise the system has recovered, though late.
         if min(_median_ns(last), _median_ns(last[-MIN_ANSWERS:])) >= slow_ns:
             end = format_rounded(_median_ns(last) / NS_PER_MS, "ms")
             usual = format_rounded(usual_ns / NS_PER_MS, "ms")
@@ -207,6 +209,9 @@ def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recordi
 
     `after` has the calls that were due after a fault had ended. We go backwards from the last fault, and look at the
     calls between each fault and the next. While those calls were already slow, the blame moves to the earlier fault.
+    Here it moves from the crash to the partition, and stops there:
+
+        pause, fast answers, partition, slow answers, crash, slow answers
     """
     faults = Phases.of(recording).faults
     culprit = faults[-1]
@@ -215,6 +220,7 @@ def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recordi
         since = next((index for index, call in enumerate(after) if call.due_ns >= fault.start_ns), until)
         if since >= until:  # No answer lies between this fault and the next.
             continue
+        # The last answers need no test, because the caller has found that the run ends slow.
         has_later_answers = until < len(after)
         if has_later_answers and _median_ns(after[since:until]) < slow_ns:
             break

@@ -10,6 +10,8 @@ was already printed when the run began.
 
 Of the other lines between the fault and the violation, we prefer lines whose template is rare, and was not printed
 before the first fault.
+
+Time 0 is the start of the load, so what the nodes print during their first start has negative times.
 """
 
 import json
@@ -179,7 +181,7 @@ def merged_logs(run: StoredRun, limit: int, *, with_routine: bool = True) -> Mer
 
     def dispensability(index: int) -> tuple[bool, bool, bool, int]:
         line, template = logs.lines[index], logs.templates[index]
-        is_frequent = len(logs.by_template[template]) > limit // 10
+        is_frequent = len(logs.by_template[template]) > limit // 10  # It alone would fill over a tenth of the rows.
         return id(line) not in quoted, template in logs.routine, is_frequent, abs(line.time - focus_ns)
 
     wanted = [index for index, template in enumerate(logs.templates) if with_routine or template not in logs.routine]
@@ -203,7 +205,7 @@ def _marks(recording: Recording, windows: "list[_Window]") -> Iterator[LogRow]:
     for fault in phases.faults:
         name = printable(fault.row.name)
         yield LogRow(fault.start_ns, "", f"{name} starts: {describe_fault(fault.row, recording.info.nodes)}", "fault")
-        if fault.row.resume_ns < fault.end_ns:
+        if fault.row.resume_ns < fault.end_ns:  # Only a pause with `head_start` resumes before it ends.
             yield LogRow(fault.row.resume_ns, "", f"{name}: the nodes resume, but are still isolated", "fault")
         if fault.start_ns < fault.end_ns < phases.end_ns:
             yield LogRow(fault.end_ns, "", f"{name} ends", "fault")
@@ -375,12 +377,13 @@ def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
     Any of three signs is enough: a node prints the template often and already repeated it before the first fault, a
     node prints it at regular intervals, or it appears before the first fault and in most seconds of the run.
     """
-    if lines[0].text.startswith(DROPPED_PREFIX):
+    if lines[0].text.startswith(DROPPED_PREFIX):  # Our notice that a full log has dropped lines must stay visible.
         return False
     times_by_node = defaultdict(list)
     for line in lines:
         if line.time >= 0:
             times_by_node[line.node].append(line.time)
+    # The run is calm until its first fault. If it has none, or begins with one, we take its first half.
     calm_ns = phases.faults_start_ns or phases.end_ns // 2
     for times_ns in times_by_node.values():
         if len(times_ns) > MAX_RARE_COUNT and times_ns[1] < calm_ns:  # It repeated before any fault.
@@ -388,6 +391,7 @@ def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
         # A timer may be too slow to show before the first fault.
         gaps_ns = [later - earlier for earlier, later in pairwise(times_ns)]
         if len(gaps_ns) > 1:
+            # Count the time before the first line and after the last, or a short series of retries would pass too.
             longest_silence_ns = max(*gaps_ns, times_ns[0], phases.end_ns - times_ns[-1])
             if longest_silence_ns < MAX_TIMER_SPREAD * min(gaps_ns):
                 return True
@@ -423,9 +427,10 @@ def _choose_quotes(logs: _Logs, window: _Window, starts: dict[str, list[Span]]) 
         if window.start_ns <= line.time <= window.end_ns:
             is_thinned |= line.text.startswith(DROPPED_PREFIX)
             is_starting = any(since_ns <= line.time <= until_ns for since_ns, until_ns in starts[line.node])
-            is_banner = is_starting and logs.by_template[template][0].time < LOG_DELAY_NS
-            is_ours = line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX))
-            if not (template in logs.routine or is_banner or is_ours):
+            is_known_from_first_start = logs.by_template[template][0].time < LOG_DELAY_NS
+            is_banner = is_starting and is_known_from_first_start
+            is_from_chaosctl = line.text.startswith((ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX))
+            if not (template in logs.routine or is_banner or is_from_chaosctl):
                 groups[line.node, template].append(line)
     messages = {key: lines for key, lines in groups.items() if not STACK_FRAME.match(lines[0].text)}
     if not messages:  # A stack trace is better than nothing.

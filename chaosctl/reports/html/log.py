@@ -6,6 +6,9 @@ steps that the operation caused.
 
 A *record* is one line in the run's files of operations, messages, events and faults. A page has room for MAX_RECORDS.
 If a run has more, the log keeps an equal number of records around each line of the timeline, with gaps in between.
+
+Records become steps in two stages. sequence/threads.py makes *entries* of them, which know their *thread*: the
+operation that caused them. `_Steps` then turns each entry into a *step*, which is an arrow or a note.
 """
 
 from collections import deque
@@ -68,9 +71,9 @@ class StepLog(NamedTuple):
 def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> StepLog:
     """Return the whole run, or if it is too long, what happened around these times. Raises BadInput for a bad file."""
     records = list(islice(rows_in_order(recording), MAX_RECORDS + 1))
-    excerpts = [_Excerpt(None, records)] if len(records) <= MAX_RECORDS else _excerpts(recording, times_ns)
-    parts = [Part(gap_ns, join(_steps_of(recording, records))) for gap_ns, records in excerpts]
-    outside = list(_steps_of(recording, _rows_outside(excerpts, clickable)))
+    stretches = [_Stretch(None, records)] if len(records) <= MAX_RECORDS else _stretches_around(recording, times_ns)
+    parts = [Part(gap_ns, join(_steps_of(recording, records))) for gap_ns, records in stretches]
+    outside = list(_steps_of(recording, _rows_outside(stretches, clickable)))
 
     names = _lifeline_names(chain(outside, *(part.steps for part in parts)), recording.info)
     caption = _caption(recording.info)
@@ -84,14 +87,14 @@ def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Ca
     return StepLog(diagram, parts, outside)
 
 
-def _rows_outside(excerpts: Sequence["_Excerpt"], calls: Sequence[Call]) -> list[Operation]:
-    """Return the rows of these calls that no excerpt has, in the order of the history."""
+def _rows_outside(stretches: Sequence["_Stretch"], calls: Sequence[Call]) -> list[Operation]:
+    """Return the rows of these calls that no stretch has, in the order of the history."""
     by_index = {}
     for call in calls:
         for row in call.rows:
             by_index[row.index] = row
-    for excerpt in excerpts:
-        for record in excerpt.records:
+    for stretch in stretches:
+        for record in stretch.records:
             if isinstance(record, Operation):
                 by_index.pop(record.index, None)
     return [by_index[index] for index in sorted(by_index)]
@@ -128,23 +131,31 @@ def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
     return tuple(role for role in special if role != node)
 
 
-class _Excerpt(NamedTuple):
+class _Stretch(NamedTuple):
     """The consecutive records from which a `Part` is made."""
 
     gap_before_ns: tuple[int, int] | None
     records: list[Row]
 
 
-def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
+def _stretches_around(recording: Recording, times_ns: Sequence[int]) -> list[_Stretch]:
     """Return an equal number of records before and after each of these times.
 
-    If the log ends in a gap, the last excerpt has that gap and no records.
+    For example, take a record at each of the times 1 to 20, `times_ns` = [5, 12], and room for two on each side:
+
+        gap before    records
+        None          none
+        (1, 2)        3, 4, 5, 6
+        (7, 9)        10, 11, 12, 13
+        (14, 20)      none
+
+    If one of the times lies after the last record, the last stretch keeps the latest records.
     """
     upcoming = deque(sorted(set(times_ns)) or [0])
     half = MAX_RECORDS // (2 * len(upcoming))
-    excerpts = [_Excerpt(None, [])]
+    stretches = [_Stretch(None, [])]
     recent: deque[Row] = deque()  # The latest records, which we keep if one of the times follows soon enough.
-    gap_ns: tuple[int, int] | None = None
+    gap_ns: tuple[int, int] | None = None  # The times of the first and the last record dropped since we kept one.
     wanted = 0  # How many more records to keep after the time that was passed last.
     for record in rows_in_order(recording):
         recent.append(record)
@@ -153,8 +164,8 @@ def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
             wanted = half
         if wanted:
             if gap_ns:
-                excerpts.append(_Excerpt(gap_ns, []))
-            excerpts[-1].records.extend(recent)
+                stretches.append(_Stretch(gap_ns, []))
+            stretches[-1].records.extend(recent)
             recent.clear()
             gap_ns = None
             wanted -= 1
@@ -163,19 +174,19 @@ def _excerpts(recording: Recording, times_ns: Sequence[int]) -> list[_Excerpt]:
             gap_start_ns = gap_ns[0] if gap_ns else dropped_ns
             gap_ns = (gap_start_ns, dropped_ns)
     if not upcoming and gap_ns:
-        return [*excerpts, _Excerpt((gap_ns[0], recent[-1].time), [])]
-    return [*excerpts, _Excerpt(gap_ns, list(recent))]
+        return [*stretches, _Stretch((gap_ns[0], recent[-1].time), [])]
+    return [*stretches, _Stretch(gap_ns, list(recent))]
 
 
 def _steps_of(recording: Recording, records: Sequence[Row]) -> Iterator[Step]:
-    excerpt = Recording(
+    stretch = Recording(
         recording.info,
         operations=[record for record in records if isinstance(record, Operation)],
         events=[record for record in records if isinstance(record, EventRow)],
         faults=[record for record in records if isinstance(record, FaultRow)],
         messages=lambda: (record for record in records if isinstance(record, MessageRow)),
     )
-    entries = entries_between(excerpt, -END_OF_TIME, END_OF_TIME, reads_all=True)
+    entries = entries_between(stretch, -END_OF_TIME, END_OF_TIME, reads_all=True)
     steps = _Steps(recording, entries)
     for entry in entries:
         yield from steps.of(entry)
@@ -204,7 +215,7 @@ class _Steps:
 
         self._requests: dict[Thread, TracedMessage] = {}
         self._replies: dict[Thread, TracedMessage] = {}
-        self._by_exchange: dict[tuple[int, int], int] = {}
+        self._operation_by_exchange: dict[tuple[int, int], int] = {}  # By the numbers of connection and exchange.
         for message in messages:
             row = message.row
             if row.process in self._clients:
@@ -215,7 +226,7 @@ class _Steps:
             # exchange is one transaction, or one call with its answer.
             for request_id in row.ids:
                 if request_id in operation_by_id:
-                    self._by_exchange[row.connection, row.exchange] = operation_by_id[request_id]
+                    self._operation_by_exchange[row.connection, row.exchange] = operation_by_id[request_id]
 
     def of(self, entry: Entry) -> Iterator[Step]:
         match entry:
@@ -234,6 +245,7 @@ class _Steps:
                 yield from self._of_event(entry)
 
     def _of_operation(self, row: Operation) -> Step:
+        """Return the arrow of a request or an answer, or a note if the request was not sent or no answer came."""
         call = self._calls[row.index]
         index, node = call.invoked.index, call.node
         request = self._requests.get(index)
@@ -244,7 +256,7 @@ class _Steps:
             reply = None  # This node refused, and the client took the operation to another node.
         words = sent_words(call) if row.type == "invoke" else answer_words(call)
         arrow = Arrow(
-            time_ns=row.time, senders=(CLIENT,), receivers=(node,), label=words, is_of_request=True, operation=index
+            time_ns=row.time, senders=(CLIENT,), receivers=(node,), label=words, is_distinct=True, operation=index
         )
         if row.type == "invoke" and call.error != NOT_SENT:
             return _with_fate(arrow, request) if request else arrow
@@ -261,9 +273,14 @@ class _Steps:
     def _of_message(self, message: TracedMessage) -> Arrow:
         row = message.row
         receiver = CLIENT if row.dest in self._clients else row.dest
-        is_of_application = row.connection > 0
-        thread = self._by_exchange.get((row.connection, row.exchange)) if is_of_application else message.thread
-        caption = row.type if is_of_application else self._info.vocabulary.message_captions.get(row.type)
+        is_of_application = row.connection > 0  # Only the connections of an application have numbers.
+        caption: str | None
+        if is_of_application:
+            thread = self._operation_by_exchange.get((row.connection, row.exchange))
+            caption = row.type
+        else:
+            thread = message.thread
+            caption = self._info.vocabulary.message_captions.get(row.type)
         arrow = Arrow(
             time_ns=row.time,
             senders=(row.process,),
@@ -301,7 +318,7 @@ def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
     """Return the arrow with what became of its message: it was lost, is still on its way, or has arrived."""
     if message.lost_because:
         return replace(arrow, lost=frozenset(arrow.receivers))
-    if message.delivered_ns is None:  # The run or the excerpt ends first.
+    if message.delivered_ns is None:  # The run or the stretch ends first.
         return replace(arrow, remark="on its way")
     return replace(arrow, arrived_ns=message.delivered_ns)
 

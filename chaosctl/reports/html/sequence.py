@@ -10,6 +10,8 @@ A page has up to two diagrams. The *first diagram* has a few chosen steps, and a
                 A *gap* is a row that stands for hidden rows. It has those rows in `folded`, or, if they do not fit
                 the page, the `command` that prints them.
                 A row that `is_outside` lies in a gap of the log, and is drawn only with its operation.
+                If a row joins the steps of several nodes, `acted_ns` has the time of each node that acted later.
+    wall        The index of the first lifeline beyond a partition, or 0 without one. A row that `is_split` draws it.
     states      The table beside the diagram (states.py).
 
 Times that end in `_ns` are nanoseconds. A key without a value is left out.
@@ -84,6 +86,7 @@ def figure_of_request(flow: RequestFlow) -> Figure | None:
 
 
 def _as_json(diagram: Diagram, rows: list[Json], recording: Recording | None) -> Json:
+    """Return a diagram with the states that its rows need, hidden rows included. Only a `recording` has states."""
     times_ns, transactions = set(), set()
     for row in rows:
         for step in row.get("folded", [row]):
@@ -94,6 +97,7 @@ def _as_json(diagram: Diagram, rows: list[Json], recording: Recording | None) ->
             if "transaction" in step:
                 transactions.add(step["transaction"])
     nodes = {name for name, _ in diagram.lifelines}
+    # Names are stripped, because the clients beyond a partition differ from CLIENT by a trailing space (FAR_CLIENT).
     return {
         "lifelines": [
             {"name": printable(name.strip()), "roles": printable(", ".join(roles)), "is_client": name.strip() == CLIENT}

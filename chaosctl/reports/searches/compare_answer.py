@@ -87,7 +87,8 @@ WORDINGS = {
 }
 """Two phrases for each metric: a full one for the first variant of a sentence, and a short one for the second.
 
-For example: "A was down for 3 s, and B for 2 s". A metric that is not listed here appears by its name.
+For example: "A was down for 3 s, and B for 2 s". `{s}` is the ending of a plural. A metric that is not listed here
+appears by its name.
 """
 
 
@@ -154,6 +155,7 @@ def sentences(document: CompareDocument) -> list[str]:
             lines += _without_difference(name, document, has_enough_seeds=not too_few)
         else:
             lines += narrator.tell(largest, _counterpart(largest, document) if len(named) == 1 else None)
+    # The named metrics come first in `contrasts`. If none of them differs, we tell the main other difference.
     if contrasts and contrasts[0].metric_name not in named:
         first = contrasts[0]
         second = _counterpart(contrasts[0], document)
@@ -286,6 +288,13 @@ def _is_trade_off(one: Contrast, other: Contrast) -> bool:
     return bool(one.winner and other.winner) and one.winner != other.winner
 
 
+class _Mention(NamedTuple):
+    """The words for a variant. If they end in ", which failed ...", a `comma` must come before the next verb."""
+
+    words: str
+    comma: str = ""
+
+
 class _Narrator:
     """Turns differences into sentences, and remembers which variants it has mentioned.
 
@@ -300,7 +309,7 @@ class _Narrator:
         """Yield a sentence for each difference. Both sentences have the same subject."""
         subject = first.higher.name
         opening = f"With {_label_text(first.setting)}, " if first.setting else ""
-        basis = "" if self._introduced else f" (medians of {self._seeds} seeds)"
+        basis = "" if self._introduced else f" (medians of {self._seeds} seeds)"  # Only in the first sentence.
         yield f"{opening}{self._claim(first, subject)}{basis}."
         if second is None:
             return
@@ -328,15 +337,15 @@ class _Narrator:
         name = metric["metric"]
         one, other = contrast.sides_from(subject)
         value, other_value = self._value_text(one, metric), self._value_text(other, metric)
-        (first, comma), (second, second_comma) = self._name(one), self._name(other)
+        first, second = self._introduce(one), self._introduce(other)
         if name not in WORDINGS:
             what = join_nonempty(" ", name, _scope_text(metric))
-            return f"{what} was {value} for {first}, and {other_value} for {second}"
+            return f"{what} was {value} for {first.words}, and {other_value} for {second.words}"
 
         wording, short_wording = _wordings(name, one)
         other_wording, _ = _wordings(name, other)
         # The short form needs the same verb for both variants, and cannot follow ", which failed ...,".
-        if other_wording != wording or second_comma:
+        if other_wording != wording or second.comma:
             short_wording = other_wording
         elif self._is_none(other.value, metric):
             other_value = "none"
@@ -344,9 +353,8 @@ class _Narrator:
             other_value = f"only {other_value}"
         deed = wording.format(value, s=plural(one.value["median"], ""))
         other_deed = short_wording.format(other_value, s=plural(other.value["median"], ""))
-        return (
-            f"{first}{comma} {join_nonempty(' ', deed, _scope_text(metric))}, and {second}{second_comma} {other_deed}"
-        )
+        deed = join_nonempty(" ", deed, _scope_text(metric))
+        return f"{first.words}{first.comma} {deed}, and {second.words}{second.comma} {other_deed}"
 
     def _value_text(self, side: ComparedVariant, metric: ComparedMetric) -> str:
         value = side.value
@@ -360,17 +368,14 @@ class _Narrator:
         is_exact = not value["at_least"] and not value["upper_bound"]
         return is_exact and value["median"] == value["max"] == 0
 
-    def _name(self, side: ComparedVariant) -> tuple[str, str]:
-        """Return the words for a variant, and the punctuation that must follow them within a sentence.
-
-        The first mention of a failed variant is ("eventual, which failed ...", ","). Any other is ("eventual", "").
-        """
+    def _introduce(self, side: ComparedVariant) -> _Mention:
+        """Return the words for a variant, and remember that the reader now knows it."""
         name = _label_text([side.name])
         is_new = side.column not in self._introduced
         self._introduced.append(side.column)
         if is_new and "fail" in side.column["verdicts"]:
-            return f"{name}, which {_failure_text(side.column)}", ","
-        return name, ""
+            return _Mention(f"{name}, which {_failure_text(side.column)}", comma=",")
+        return _Mention(name)
 
 
 def _unit_after_value(metric: ComparedMetric) -> str:

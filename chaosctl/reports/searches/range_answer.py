@@ -4,13 +4,24 @@
     elections misses its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
     takeover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
 
-A value *holds* if all seeds pass with it. Each valid value that was tried is one column of the document.
-"From A to B" always means two values that were tried, and all tried values between them.
+`document["range"]["values"]` has the values that were tried, the lowest first. A value that ran points to its *column*
+in `document["columns"]`, which has the results of its seeds:
+
+    text      outcome       column
+    "0ms"     "rejected"    None      the experiment is not valid with this value, so nothing ran
+    "50ms"    "fail"        0
+    "180ms"   "pass"        1         all seeds pass: the value *holds*
+    "900ms"   "pass"        2
+    "2s"      "unknown"     3         no verdict, as with the outcome "error"
+
+A *stretch* is a list of neighbours in this table. "From 180 ms to 900 ms" names a stretch, and so says nothing about
+values that were not tried.
 """
 
 import math
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import (
     CompareDocument,
@@ -51,6 +62,14 @@ def threshold_name(threshold: ComparedThreshold) -> str:
     return printable(f"{threshold['metric']} ({scope})" if scope else threshold["metric"])
 
 
+class _MissedGoal(NamedTuple):
+    """A threshold or a check, and in how many seeds of each column it has failed."""
+
+    words: str
+    """The start of its sentence, such as "The check linearizable fails"."""
+    counts: Sequence[int]
+
+
 class _Answer:
     """Words the result of a range search. Each public method gives one part of the answer."""
 
@@ -58,15 +77,17 @@ class _Answer:
         self._columns, self._seeds = document["columns"], document["seeds"]
         self._values = document["range"]["values"]
         self._thresholds = document["range"]["thresholds"]
-        self._name = self._columns[0]["label"][0]["key"]
-        self._holding = _runs(self._values, _holds)
+        self._name = self._columns[0]["label"][0]["key"]  # The KEY that is varied.
+        self._holding_stretches = _stretches(self._values, _holds)
 
     def range(self) -> str:
         goals = "thresholds and checks" if self._thresholds else "checks"
-        whole = _span(self._values)
-        if self._holding == [self._values]:
+        whole = _stretch_text(self._values)
+        if self._holding_stretches == [self._values]:
             return f"All {goals} hold for {self._name} {whole}, which is the whole range that was tried."
-        if self._holding:
+        if self._holding_stretches:
+            # If the lowest or the highest value holds, the true range may reach further, so we say that. An end at 0
+            # is taken for the natural limit of the setting.
             ends = (("below", self._values[0]), ("above", self._values[-1]))
             open_ends = [(side, end) for side, end in ends if _holds(end) and end["number"] != 0]
             beyond = " or ".join(f"{side} {value_text(end)}" for side, end in open_ends)
@@ -82,12 +103,12 @@ class _Answer:
         for threshold in self._thresholds:
             bounds = format_bounds(threshold["min"], threshold["max"], threshold["unit"], strict=threshold["strict"])
             missed = join_nonempty(" of ", f"{threshold_name(threshold)} misses its threshold", bounds)
-            failures.append((missed, threshold["missed"]))
+            failures.append(_MissedGoal(missed, threshold["missed"]))
         for check, counts in self._failed_checks().items():
-            failures.append((f"The check {check} fails", counts))
-        failures = [(what, counts) for what, counts in failures if any(counts)]
+            failures.append(_MissedGoal(f"The check {check} fails", counts))
+        failures = [failure for failure in failures if any(failure.counts)]
         failures.sort(key=_lowest_failure_first)
-        return [f"{what} {self._where_and_how_often(counts)}." for what, counts in failures]
+        return [f"{failure.words} {self._where_and_how_often(failure.counts)}." for failure in failures]
 
     def undecided(self) -> Iterator[str]:
         """Yield a sentence for each reason why values have no verdict, with the first of them as an example."""
@@ -97,18 +118,20 @@ class _Answer:
             ("rejected", "The experiment is not valid"),
         ):
             if values := [value for value in self._values if value["outcome"] == outcome]:
+                # The reason of a run is only an example, so we say at which value it ran. A rejected value had no run:
+                # its reason is the rule of the file that it breaks.
                 place = f"At {value_text(values[0])}: " if len(values) > 1 and outcome != "rejected" else ""
-                yield f"{opening} {self._where(values.__contains__)}. {place}{self._why(values[0])}"
+                yield f"{opening} {self._where_are(values)}. {place}{self._why(values[0])}"
 
     def certainty(self) -> Iterator[str]:
         """Yield sentences on how far the reader can trust the range, given the seeds and the values that were tried."""
         if not self._thresholds:
             yield "The file has no thresholds, so a value may hold and still be slow. Add yours to expect.thresholds."
-        if not self._holding:
+        if not self._holding_stretches:
             yield "The values between those that were tried are untested."
             return
         if chance_gaps := self._chance_gaps():
-            where = self._where(chance_gaps.__contains__)
+            where = self._where_are(chance_gaps)
             yield f"The seeds disagree {where}, so the values on both sides may have held only by luck."
         if self._seeds == 1:
             yield "One seed says little about the next run. Use --seeds 20 or more."
@@ -149,7 +172,7 @@ class _Answer:
         """Return for each check in how many seeds of each column it has failed."""
         metrics = {threshold["metric"] for threshold in self._thresholds}
         violated = [name for column in self._columns for name in column["violated"]]
-        checks = [name for name in violated if name not in metrics]
+        checks = [name for name in violated if name not in metrics]  # "violated" names missed thresholds too.
         return {check: [column["violated"].get(check, 0) for column in self._columns] for check in checks}
 
     def _where_and_how_often(self, counts: Sequence[int]) -> str:
@@ -178,7 +201,7 @@ class _Answer:
         Chance may explain a gap if at least one seed passes at each of its values.
         """
         gaps = []
-        for lower, higher in pairwise(self._holding):
+        for lower, higher in pairwise(self._holding_stretches):
             gap = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
             if all(self._pass_count(value) > 0 for value in gap):
                 gaps += gap
@@ -188,6 +211,7 @@ class _Answer:
         return 0 if value["column"] is None else self._columns[value["column"]]["verdicts"].get("pass", 0)
 
     def _why(self, value: TriedValue) -> str:
+        """Return why a value has no verdict: its rejection, the reason of one seed, or else how a worker died."""
         if value["column"] is None:
             return value["rejection"][:1].upper() + value["rejection"][1:]
         column = self._columns[value["column"]]
@@ -195,32 +219,34 @@ class _Answer:
         return example["why"] if example else next(iter(column["died"].values()), "")
 
     def _where(self, is_meant: Callable[[TriedValue], bool]) -> str:
-        """Return "from 10 to 30 and at 50"."""
-        return join_names([_span(run) for run in _runs(self._values, is_meant)])
+        """Return the stretches in which `is_meant` is true, such as "from 10 to 30 and at 50"."""
+        return join_names([_stretch_text(stretch) for stretch in _stretches(self._values, is_meant)])
+
+    def _where_are(self, values: Sequence[TriedValue]) -> str:
+        return self._where(lambda value: value in values)
 
 
-def _lowest_failure_first(failure: tuple[str, Sequence[int]]) -> list[bool]:
+def _lowest_failure_first(failure: _MissedGoal) -> list[bool]:
     """Return a sort key that puts a failure first if it occurs at a lower value of the setting.
 
     The key has False for each column in which the failure occurs, and False sorts before True.
     """
-    _what, counts = failure
-    return [count == 0 for count in counts]
+    return [count == 0 for count in failure.counts]
 
 
 def _holds(value: TriedValue) -> bool:
     return value["outcome"] == "pass"
 
 
-def _runs(values: Sequence[TriedValue], is_meant: Callable[[TriedValue], bool]) -> list[list[TriedValue]]:
-    """Return each series of consecutive values for which `is_meant` is true."""
-    return [list(run) for is_run, run in groupby(values, is_meant) if is_run]
+def _stretches(values: Sequence[TriedValue], is_meant: Callable[[TriedValue], bool]) -> list[list[TriedValue]]:
+    """Return each longest stretch of values for which `is_meant` is true."""
+    return [list(stretch) for matches, stretch in groupby(values, is_meant) if matches]
 
 
-def _span(values: Sequence[TriedValue]) -> str:
+def _stretch_text(values: Sequence[TriedValue]) -> str:
     first, last = value_text(values[0]), value_text(values[-1])
     return f"at {first}" if len(values) == 1 else f"from {first} to {last}"
 
 
 def _length(seconds: float) -> str:
-    return span_text(round(seconds, 9))
+    return span_text(round(seconds, 9))  # Whole nanoseconds, without the noise of floats.

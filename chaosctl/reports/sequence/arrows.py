@@ -65,7 +65,7 @@ class Arrows:
                 senders=(client,),
                 receivers=(call.node,),
                 label=sent_words(call),
-                is_of_request=True,
+                is_distinct=True,
                 rank=rank,
                 operation=thread,
             )
@@ -84,7 +84,7 @@ class Arrows:
             remark="this write is later lost" if thread in self._excerpt.lost_writes else "",
             is_answer=True,
             is_marked=is_evidence,
-            is_of_request=True,
+            is_distinct=True,
             rank=rank,
             operation=thread,
         )
@@ -106,7 +106,7 @@ class Arrows:
         if message.lost_because in ("loss", "cut") and message is self._replies.get(message.thread):
             client = self._client_at(message.row.process)
             arrow = self._arrow(message)
-            yield replace(arrow, receivers=(client,), lost=frozenset([client]), is_of_request=True, topic="")
+            yield replace(arrow, receivers=(client,), lost=frozenset([client]), is_distinct=True, topic="")
         elif self._is_shown(message):
             arrow = self._arrow(message)
             yield _with_remark(arrow, "delayed", arrow.time_ns) if _is_late(message) else arrow
@@ -129,7 +129,7 @@ class Arrows:
         else:
             words = answer_words(call)
         has_request_in_between = any(call.invoked.index < index < row.index for index in self._excerpt.calls)
-        if has_request_in_between:
+        if has_request_in_between:  # The reader could not tell which request this answers.
             words += f" ({request_words(call)})"
         return words
 
@@ -157,7 +157,7 @@ class Arrows:
             receivers=(row.dest,),
             label=words_for(row.type, message.fields, self._info.vocabulary.message_captions.get(row.type)),
             is_answer=row.in_reply_to is not None,
-            is_of_request=_is_new_broadcast(message),
+            is_distinct=_is_new_broadcast(message),
             rank=self._rank(message),
             topic=row.type,
             transaction=work_id(self._info, message.fields),

@@ -42,6 +42,7 @@ class CounterexampleDiagram:
         self._recording = recording
         self._info = recording.info
         self._inputs = inputs
+        # In `verify`, each client sends only one operation, so its name identifies the call.
         self._calls = {call.invoked.client: call for call in calls_of(recording)}
         self._cited_events: set[str] = set()
         self._cited_messages: set[int] = set()
@@ -74,7 +75,7 @@ class CounterexampleDiagram:
         if taken.kind == "crash":
             return note(text="restart", kind="recovery")
         message = self._arrivals.get((taken.time_ns, taken.sender))
-        if message is None or taken.sender == taken.node:
+        if message is None or taken.sender == taken.node:  # A timer, a sync, or a message of a node to itself.
             return note(text=input_words(taken))
 
         call = self._calls.get(taken.sender)
@@ -104,6 +105,7 @@ class CounterexampleDiagram:
                 case MessageRow(status="sent") if row.id in self._cited_messages:
                     text = f"sends to {printable(row.dest)}: {self._message_words(row)}"
                     yield Note(time_ns=row.time, lifelines=(row.process,), text=text, is_evidence=True)
+                # An operation that ends at `end_ns` had no answer. It was only closed when the recording ended.
                 case Operation() if row.type != "invoke" and row.time < self._info.end_ns and row.client in self._calls:
                     yield self._of_answer(row)
 

@@ -106,6 +106,7 @@ class Diagram:
             if isinstance(step, Arrow):
                 hidden_arrows += 1
             ends_gap = position + 1 in kept or position + 1 == len(steps)
+            # A gap gets no mark if it hides only notes, or if it lies above the first row.
             if hidden_arrows and rows and ends_gap:
                 text = f"{hidden_arrows} more {plural(hidden_arrows, 'arrow')}"
                 folded = tuple(steps[last_kept + 1 : position + 1])
@@ -132,16 +133,19 @@ class Diagram:
         if len(steps) <= limit:
             return set(range(len(steps)))
         turning_points = [position for position, step in enumerate(steps) if step.rank <= StepRank.TURN] or [0]
+        # For each position, the number of arrows above it. A difference of two counts the arrows in a gap.
         arrows_before = [0, *accumulate(isinstance(step, Arrow) for step in steps)]
         kept: set[int] = set()
 
         def priority(position: int) -> tuple[StepRank, int, int]:
             after = bisect_left(turning_points, position)
             neighbours = turning_points[max(0, after - 1) : after + 1]
-            return steps[position].rank, min(abs(position - point) for point in neighbours), -position
+            distance = min(abs(position - point) for point in neighbours)
+            return steps[position].rank, distance, -position  # In a tie, the later step wins.
 
         def keep_if_room(positions: set[int]) -> None:
-            # Each gap that hides an arrow takes a row for its mark.
+            # Each gap that hides an arrow takes a row for its mark. Of 8 arrows, keeping 2, 3 and 6 takes five rows:
+            # 2, 3, "2 more arrows", 6, "1 more arrow". What precedes the first row gets no mark.
             gaps = pairwise([*sorted(kept | positions), len(steps)])
             marks = sum(arrows_before[below] > arrows_before[above + 1] for above, below in gaps)
             if len(kept | positions) + marks <= limit:
@@ -234,7 +238,8 @@ def _moment_ns(steps: Sequence[Step], position: int) -> int:
     """Return the time at which to look up the states of the lifelines for a row.
 
     This is normally the time of the step. But a later row may show a fault or a change of leader in the same instant.
-    We then look 1 ns earlier, so that a node does not appear to be down above the row of its crash.
+    We then look 1 ns earlier, so that a node does not appear to be down above the row of its crash. A recovery does not
+    count, because it comes first in its instant: the other steps react to it.
     """
     step = steps[position]
     if changes_situation(step):

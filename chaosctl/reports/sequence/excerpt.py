@@ -15,6 +15,8 @@ This module uses these terms:
 - A *milestone* is a moment that the protocol is about, such as the choice of a value in Paxos.
 - The *victim* is the operation that a fault was aimed at, for example because one of its messages triggered the fault.
 - *Rivals* are operations that race with each other, such as two proposals in Paxos.
+- An *action* is a message or an event. The *round* of a message is the broadcast, or the answers to one, that it is in.
+- A *step* is here a part of a stepwise plan: the faults between two recoveries. It is no arrow or note.
 
 The diagram of an application needs no excerpt, because it follows a single request (request.py).
 """
@@ -51,6 +53,12 @@ from chaosctl.support.units import NS_PER_MS
 MAX_FACTS = 4
 MAX_FAULTS = 5
 
+MAX_CITED_PER_PIECE = 2
+"""How many events, messages and operations an excerpt takes from one piece of evidence."""
+
+MAX_INVOLVED = 3
+"""How many of the operations that rule out an impossible answer are shown."""
+
 MAX_FAULTS_OF_SMALL_RUN = 10
 """If a failed run has at most this many faults, its excerpt shows every fault before the failure.
 
@@ -62,6 +70,9 @@ MAX_STEPS_OF_SMALL_PLAN = 3
 
 MAX_SCRIPTED_CALLS = 6
 """A run with no more operations than this counts as *scripted*, and is shown from its start."""
+
+MAX_THREADS_OF_RARE_NAME = 2 * MAX_SCRIPTED_CALLS
+"""A message or event that occurs in more threads is routine work. The operations of a scripted run stay well below."""
 
 MAX_RIVALS = 2
 
@@ -92,7 +103,7 @@ class Cited:
     events: frozenset[str] = frozenset()
     messages: frozenset[int] = frozenset()
     last_ns: int = 0
-    """The time of the last evidence."""
+    """The time of the last evidence, or 0 without any. Other code tells a failure from a pass by this."""
 
 
 @dataclass(frozen=True)
@@ -136,6 +147,7 @@ class Excerpt:
         return next((fault for fault in self.faults if len(fault.row.groups) == 2), None)
 
     def spans(self, time_ns: int) -> bool:
+        """Return whether the background at this time is shown."""
         return self.has_background and self.start_ns <= time_ns <= self.end_ns
 
     @cached_property
@@ -263,7 +275,7 @@ class Excerpt:
         """
         named_threads = {(entry.name, entry.thread) for entry in self.entries if isinstance(entry, Action)}
         thread_counts = Counter(name for name, _ in named_threads)
-        return {name for name, count in thread_counts.items() if count > 2 * MAX_SCRIPTED_CALLS}
+        return {name for name, count in thread_counts.items() if count > MAX_THREADS_OF_RARE_NAME}
 
 
 def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
@@ -278,7 +290,7 @@ def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
         excerpt = replace(_excerpt_of_first_fault(recording), milestones=milestones_of(recording))
 
     workload = workload_calls(recording)
-    early: list[Call] = []
+    early: list[Call] = []  # The candidates for the example of a normal operation.
     if is_scripted(recording):
         # A scripted run is shown from its start, unless it failed in a long stepwise plan. A service that only elects a
         # leader can have such a plan, and counts as scripted because it has no operations.
@@ -300,7 +312,7 @@ def choose_excerpt(recording: Recording, failed: CheckResult | None) -> Excerpt:
     # Follow the messages of all chosen operations except final reads, whose messages do not explain their answers.
     threads.update(index for index, call in calls.items() if not call.invoked.final)
     end_ns = excerpt.end_ns
-    if not failed and not excerpt.faults:
+    if not failed and not excerpt.faults:  # There is only normal work to show, so end with the chosen operations.
         end_ns = max((call.ended_ns for call in calls.values()), default=MARGIN_NS)
     return replace(excerpt, end_ns=end_ns, calls=calls, threads=frozenset(threads))
 
@@ -349,6 +361,7 @@ def _is_all_to_all(message: TracedMessage) -> bool:
 
 
 def _is_trigger(action: Action, fault: FaultPeriod) -> bool:
+    """Return whether an action, which happened close to the start of a fault, is what the fault waited for."""
     if action.name == "point_reached":
         return True
     node = action.row.process if isinstance(action, TracedMessage) else action.row.node
@@ -413,7 +426,9 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
     first_ns = min(in_run_ns, default=0)
     last_ns = max(in_run_ns, default=phases.end_ns)
     # Final reads and missed deadlines reveal damage only when the run ends. A fault after `last_ns` may have done it.
-    is_seen_at_the_end = len(in_run_ns) < len(times_ns) or not times_ns or check.overdue is not None
+    # The same goes for evidence without any time.
+    has_evidence_after_run = len(in_run_ns) < len(times_ns)
+    is_seen_at_the_end = has_evidence_after_run or not times_ns or check.overdue is not None
     faults = _faults_to_blame(phases, check, first_ns, last_ns, is_seen_at_the_end=is_seen_at_the_end)
 
     start_ns, end_ns = first_ns, last_ns
@@ -426,8 +441,8 @@ def excerpt_of_failure(recording: Recording, check: CheckResult) -> Excerpt:
     events: set[str] = set()
     messages: set[int] = set()
     for piece in check.evidence[:MAX_FACTS]:
-        events.update(piece.events[:2])
-        messages.update(piece.messages[:2])
+        events.update(piece.events[:MAX_CITED_PER_PIECE])
+        messages.update(piece.messages[:MAX_CITED_PER_PIECE])
     evidence = Cited(
         calls=frozenset(_by_index(calls)),
         events=frozenset(events),
@@ -476,7 +491,7 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
         # write that it should have seen. These two are enough if the write was acknowledged before `stuck` began.
         # Otherwise it takes other operations to rule the answer out, such as a read that had seen the write.
         missed, stuck = check.contradiction.missed, check.contradiction.stuck
-        others = check.contradiction.involved[-3:]
+        others = check.contradiction.involved[-MAX_INVOLVED:]
         if missed is None:
             cited = [*others, stuck]
         elif _is_confirmed_before(by_row.get(missed), by_row.get(stuck)):
@@ -511,7 +526,7 @@ def _typical_rows(recording: Recording, evidence: Sequence[Evidence], by_row: di
         if call and _went_to_leader(recording, call):
             damage = piece
             break
-    return [*damage.operations[:2], pieces[-1].operations[-1]]
+    return [*damage.operations[:MAX_CITED_PER_PIECE], pieces[-1].operations[-1]]
 
 
 def _faults_to_blame(
@@ -670,6 +685,9 @@ class _ExampleCalls:
 
         It does if there is nothing else to show, or if the normal operation has a type of request that the other
         operations do not show. We assume that a victim shows all routine requests.
+
+        For example, if the normal operation causes `prepare` and `accept`, and the one served under the fault causes
+        only `accept`, the reader would never see a `prepare` without the normal operation.
         """
         if not (self._excerpt.faults or self._has_victim or self._has_evidence):
             return True
@@ -721,7 +739,8 @@ def _conflicting(first: Call, calls: Sequence[Call], fault: FaultPeriod) -> list
 def _requests_between_nodes(recording: Recording, excerpt: Excerpt) -> list[TracedMessage]:
     """Return the requests that nodes sent each other. An operation that causes such requests is worth following."""
     nodes = set(recording.info.nodes)
-    return [each for each in excerpt.messages if not each.request and {each.row.process, each.row.dest} <= nodes]
+    requests = (each for each in excerpt.messages if not each.request)  # Only an answer has a `request`.
+    return [each for each in requests if {each.row.process, each.row.dest} <= nodes]
 
 
 def _threads_of(actions: Iterable[Action]) -> Iterator[int]:

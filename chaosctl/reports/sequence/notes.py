@@ -4,6 +4,9 @@ a crash, pause or stall    a note on its nodes where it begins, and one where it
 another fault              a note across all lifelines where it begins, and one where it ends
 an event                   a note on its node, if it is evidence, changes the leader, or has a caption (words.py)
 a change of variables      a note on its node
+
+The excerpt is the part of the run that the diagram shows (excerpt.py). Each note gets a `StepRank`, which decides
+whether it keeps its row if room is short.
 """
 
 from collections import Counter
@@ -91,10 +94,13 @@ class Notes:
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
+            # A pause with `head_start` lets its nodes resume early, and isolates them until the fault ends.
             text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
             text += by_whom
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind="recovery", rank=rank)
 
+        # Three kinds of fault get no note at their end: one whose arrows already show it, one that takes no time, and
+        # a user's command without a target, of which we do not know what it disturbs.
         if row.fault.targets_certain_messages(fault.row) or row.fault.is_instant or not row.fault.target_kinds():
             return None
         subject = row.fault.noun_phrase()
@@ -115,7 +121,7 @@ class Notes:
             return StepRank.TURN
         if row.fields.get("leader") == row.node:  # The note would say "n4 follows n4".
             return None
-        is_rare = self._event_counts[event.name] <= len(self._info.nodes)
+        is_rare = self._event_counts[event.name] <= len(self._info.nodes)  # About once per node, or less.
         return StepRank.CLUE if is_rare else StepRank.STEP
 
 

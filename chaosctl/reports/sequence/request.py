@@ -4,6 +4,9 @@ A `RequestFlow` has the messages of the request (its hops) and the faults betwee
 reads on one link are *folded* into one arrow, and so are writes if the diagram would be too long:
 
     api ─ SELECT orders, SELECT items ─► db
+
+Three marks of a `Hop` help it keep its row. It *is hit* if a fault met it or its answer. It *is deciding* if it is a
+commit that may explain the outcome of the request. It *is a clue* if it touches data that was wrong at the end.
 """
 
 from collections import Counter
@@ -48,6 +51,7 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
     If several consecutive retries of the client went the same way, we keep the first, and a note counts the others.
     """
     hops = [step for step in steps if isinstance(step, Hop)]
+    # Attempt 0 is the original request, which is always shown.
     retries = [list(group) for attempt, group in groupby(hops, key=lambda hop: hop.attempt) if attempt]
     left_out: set[int] = set()
     notes = []
@@ -108,7 +112,7 @@ def _arrow(hop: Hop) -> Arrow:
         remark=printable(_remark(hop)),
         is_marked=hop.fault is not None,
         is_answer=hop.is_answer,
-        is_of_request=True,
+        is_distinct=True,
         rank=_rank(hop),
     )
 

@@ -64,6 +64,7 @@ class Arrow(_Step):
     receivers: tuple[str, ...]
     label: str
     arrived_ns: int = 0
+    """When it arrived, or 0 if no arrival is known."""
     lost: frozenset[str] = frozenset()
     """The receivers that it did not reach."""
     remark: str = ""
@@ -73,8 +74,11 @@ class Arrow(_Step):
     is_answer: bool = False
     is_periodic: bool = False
     """Whether it is a heartbeat or a poll."""
-    is_of_request: bool = False
-    """Whether it shows a client's request on its way. Requests may race, so their arrows keep their order."""
+    is_distinct: bool = False
+    """Whether it is never counted as a retry, and never joined with the arrow of another sender.
+
+    This holds for the arrows of a client's request, for example: requests may race, so they must keep their order.
+    """
     times: int = 1
     """How often it was sent. `time_ns` is the first time."""
     rank: StepRank = StepRank.STEP
@@ -137,6 +141,7 @@ def changes_situation(step: Step) -> bool:
 
 def _causal_order(step: Step) -> tuple[int, bool]:
     # The logs put faults last in their instant. But nodes react to a restart or to an operator only afterwards.
+    # An operator's command is among the faults without a lifeline.
     is_cause = isinstance(step, Note) and (step.kind == "recovery" or (step.kind == "fault" and not step.lifelines))
     return step.time_ns, not is_cause
 
@@ -163,7 +168,8 @@ def _may_have_caused(row: Step, step: Step) -> bool:
     actors = step.senders if isinstance(step, Arrow) else step.lifelines
     # An arrow concerns its receivers only once it has arrived.
     concerned = row.senders if isinstance(row, Arrow) and row.arrived_ns > step.time_ns else row.lifelines
-    return changes_situation(row) or not actors or not set(actors).isdisjoint(concerned)
+    concerns_everyone = changes_situation(row) or not actors  # A note without lifelines is about the whole system.
+    return concerns_everyone or not set(actors).isdisjoint(concerned)
 
 
 def _joined(row: Step, step: Step) -> Step | None:
@@ -193,7 +199,7 @@ def _joined_notes(row: Note, step: Note) -> Note | None:
 def _joined_arrows(row: Arrow, step: Arrow) -> Arrow | None:
     if (row.label, row.remark, row.is_periodic) != (step.label, step.remark, step.is_periodic):
         return None
-    if row.is_of_request and row.senders != step.senders:
+    if row.is_distinct and row.senders != step.senders:
         return None
     row = replace(row, rank=min(row.rank, step.rank))
     if row.senders == step.senders and step.receivers[0] not in row.receivers:
@@ -213,7 +219,7 @@ def _count_retries(rows: Iterable[Step]) -> list[Step]:
     for row in rows:
         if changes_situation(row):
             first_positions.clear()
-        if isinstance(row, Arrow) and not row.is_of_request:
+        if isinstance(row, Arrow) and not row.is_distinct:
             key = frozenset(row.senders), frozenset(row.receivers), row.lost, row.text
             position = first_positions.setdefault(key, len(counted))
             # A lost retry is counted even if other rows lie in between. A retry that arrives may change something, so
@@ -236,6 +242,7 @@ def _rank_repeats(steps: Sequence[Step]) -> list[Step]:
     for step in steps:
         key = step.topic, isinstance(step, Arrow) and step.is_lost_to_all
         counts[key] += 1
+        # A step without a topic never drops. Nor does an ESSENTIAL one, which has no limit in MAX_ALIKE.
         is_repeat = step.topic and counts[key] > MAX_ALIKE.get(step.rank, len(steps))
         ranked.append(replace(step, rank=StepRank.REPEAT) if is_repeat else step)
     return ranked

@@ -19,6 +19,7 @@ these causes of an action:
    the ID of a transaction or a job belongs to the operation that first named this ID.
 4. The lost message that the action sends again.
 5. If an answer names a ballot that its request did not have: the earlier request that brought this ballot to the node.
+   For example, if n2 refuses n1's `prepare` because it has promised ballot 2 to n3, then n3's `prepare` is a cause.
 
 Programs other than patterns record no causes. We then assume that a node reacts to the message that it has just
 received, and the diagram says so.
@@ -185,6 +186,7 @@ def work_id(info: RunInfo, fields: dict[str, Any]) -> str:
     """Return the ID of the transaction or task that a message or an event names, or "" if it names none.
 
     We look in the fields themselves and one level deeper: in each object, and in the first item of each list.
+    A suffix is dropped, so that the compensation "c1-7/back" belongs to the transaction "c1-7".
     """
     for value in (fields, *fields.values()):
         table = value[0] if isinstance(value, list) and value else value
@@ -217,7 +219,7 @@ class _Tracker:
         self._requests: dict[tuple[str, int | None], TracedMessage] = {}  # By sender and msg_id.
         self._by_content: dict[tuple[str, str], TracedMessage] = {}  # The latest message, by its sender and body.
         self._rounds: dict[tuple[object, Thread, str], list[TracedMessage]] = {}  # By origin, thread and type.
-        self._operations: dict[str, Thread] = {}  # The latest operation of each client.
+        self._operation_by_client: dict[str, Thread] = {}  # The latest operation of each client.
         self._by_work_id: dict[str, Thread] = {}
         self._written: dict[_Wake, Action] = {}  # The last action that a task took after each wake-up.
         self._latest: dict[tuple[str, Thread], Action] = {}  # What a node last did or received for a thread.
@@ -245,7 +247,7 @@ class _Tracker:
             case EventRow():
                 return self._emitted(row)
             case Operation(type="invoke"):
-                self._operations[row.client] = row.index
+                self._operation_by_client[row.client] = row.index
             case FaultRow(phase="applied"):
                 # Forget the ballots from before the fault. Otherwise their operations would be drawn as causes, and
                 # would take the rows that the diagram needs for the fault.
@@ -266,7 +268,7 @@ class _Tracker:
         if request:
             causes: list[Action] = [request, *self._causes_of(wake, thread)]
         elif copy := next((each for each in round_ if each.row.process == node), None):
-            causes = copy.causes
+            causes = copy.causes  # All copies of one broadcast have the same causes.
         else:
             causes = self._lost_copies(content) + self._causes_of(wake, thread)
         message = TracedMessage(row, fields, thread, is_periodic, request, causes, round_)
@@ -285,7 +287,7 @@ class _Tracker:
         if message is None:
             return None
         message.faults.update(row.faults)
-        if row.status == "dropped":
+        if row.status == "dropped":  # A duplicated message is lost only if none of its copies arrives.
             message.lost_because = "" if message.delivered_ns is not None else row.why
             return None
         message.lost_because = ""
@@ -312,11 +314,13 @@ class _Tracker:
 
     def _wake_of(self, node: str, row: MessageRow | EventRow) -> _Wake:
         """Return what woke the task that wrote this row. If the program records no causes, guess from the timing."""
-        if self._info.setup.records_causes or node in self._operations:
+        is_client = node in self._operation_by_client  # A client acts on its own, so there is nothing to guess.
+        if self._info.setup.records_causes or is_client:
             return _Wake(node, row.cause, row.timer)
         last = self._last_deliveries.get(node)
         if last and row.time - last.time_ns <= REACTION_NS:
             return _Wake(node, last.message.row.id, timer=0)
+        # Assume a timer, and make up its number from the time, so that rows written together share one wake-up.
         return _Wake(node, cause=0, timer=row.time // REACTION_NS)
 
     def _thread_of(self, wake: _Wake, fields: dict[str, Any], request: TracedMessage | None) -> Thread:
@@ -324,11 +328,13 @@ class _Tracker:
 
         A client's message belongs to the client's latest operation, and an answer to the thread of its request. Any
         other action belongs to the thread of the transaction that it names, or else to the thread of the message that
-        woke its task.
+        woke its task. So does the answer to a heartbeat, because a heartbeat has no thread to pass on.
+
+        If the action is the first to name a transaction, we remember its thread as the thread of that transaction.
         """
         work = work_id(self._info, fields)
-        if wake.node in self._operations:
-            thread = self._operations[wake.node]
+        if wake.node in self._operation_by_client:
+            thread = self._operation_by_client[wake.node]
         elif request and not request.is_periodic:
             return request.thread
         elif work in self._by_work_id:
@@ -360,7 +366,7 @@ class _Tracker:
         This is the task's last action since it woke up. If there is none, and a timer or another thread's message woke
         the task, it is the last thing that the node did or received for this thread.
         """
-        if wake.cause or wake.timer:
+        if wake.cause or wake.timer:  # With neither, the `_Wake` does not tell one task of the node from another.
             written = self._written.get(wake)
             if written and written.thread == thread:
                 return written
@@ -372,7 +378,12 @@ class _Tracker:
         return self._latest.get((wake.node, thread))
 
     def _round_of(self, wake: _Wake, thread: Thread, row: MessageRow) -> list[TracedMessage]:
-        """Return the earlier messages of a row's round. A second message on the same link begins a new round."""
+        """Return the list that the messages of a row's round share. The caller appends the new message to it.
+
+        The messages of a round have the same type, thread and *origin*. If a timer makes n1 ask n2 and n3 for votes,
+        the origin of both requests is that wake-up. The origin of both votes is the round of the requests, so the
+        votes form one round although their senders differ. A second message on the same link begins a new round.
+        """
         cause = None if wake.timer else self._messages.get(wake.cause)
         origin = id(cause.round) if cause else wake
         key = origin, thread, row.type

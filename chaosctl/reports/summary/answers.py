@@ -5,6 +5,9 @@
       downtime     0.22 s for the majority
                    1.00 s for the clients of n2
 
+A *harm* is what clients suffered, such as lost writes. It is *forbidden* if a check has failed for it, and `harm.check`
+then names that check. Otherwise it is *tolerated*: only a metric has counted it, and `harm.counted_as` names that one.
+
 An answer claims only what was checked. `details/harms.py` defines the harm and its faults, and `metrics/outages.py` the
 downtime. This module only puts them into rows.
 """
@@ -101,11 +104,12 @@ def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
 
 
 def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list[SummaryRow]:
+    """Return the row that says what the checks have proven, such as "no write lost, no stale read"."""
     phrases = ruled_out_harms(run)[:MAX_RULED_OUT]
     if phrases:
         return [SummaryRow(CONSISTENCY, printable(", ".join(phrases)), _tally(run))]
     if has_harm:
-        return []
+        return []  # "no violation" would seem to deny the tolerated harm in the row above.
     return [SummaryRow(CONSISTENCY, "no violation" if has_checks else "not checked", _tally(run))]
 
 
@@ -122,7 +126,7 @@ def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
     if overlap.value and (is_election or info.has_real_programs):
         length = format_measured(overlap, "s", at_least="at least")
         return [SummaryRow(CONSISTENCY, f"two nodes claimed to lead for {length}")]
-    if is_election and not overlap.is_lower_bound:
+    if is_election and not overlap.is_lower_bound:  # "At least 0 s" would not rule out an overlap.
         return [SummaryRow(CONSISTENCY, "never two leaders at once")]
     return []
 
@@ -132,6 +136,7 @@ def _checks(run: StoredRun) -> list[CheckResult]:
 
 
 def _tally(run: StoredRun) -> str:
+    """Return a remark such as "2 of 5 checks failed", or "" for a run without checks."""
     results = [check.result for check in _checks(run)]
     total = count_text(len(results), "check")
     if Verdict.FAIL in results:
@@ -194,6 +199,7 @@ def fault_row_without_harm(run: StoredRun) -> SummaryRow:
 
 
 def _fault_row(recording: Recording, cause: BlamedFaults) -> SummaryRow:
+    """Return the row that describes the blamed faults, with a remark if the blame is uncertain."""
     faults = cause.faults
     if not faults:
         has_faults = bool(Phases.of(recording).faults)
@@ -204,10 +210,12 @@ def _fault_row(recording: Recording, cause: BlamedFaults) -> SummaryRow:
         text = abbreviate(list(dict.fromkeys(fault.row.name for fault in faults)))
     else:
         text = "; ".join(_describe(recording, fault) for fault in faults)
+
     note = ""
-    if not are_one_cause(recording, faults):
+    missed_write = cause.miss.write if cause.miss else None  # The write that was lost, or that a stale read lacked.
+    if not are_one_cause(recording, faults):  # Several faults are one cause only if a plan injected them together.
         note = f"any or all of these {len(faults)} faults"
-    elif cause.miss and all(fault.end_ns < cause.miss.write.invoked.time for fault in faults):
+    elif missed_write is not None and all(fault.end_ns < missed_write.invoked.time for fault in faults):
         note = "a guess: it had ended before the write"
     return SummaryRow(FAULT, printable(text), note)
 

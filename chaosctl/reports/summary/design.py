@@ -52,22 +52,29 @@ def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
     if len(leaders) != 1 or not fault.row.fault.silences_node:
         return ""
     leader = leaders.pop()
-    if not fault.row.cuts:
+    if not fault.row.cuts:  # The fault cuts no links, so it silences just its targets, as a crash does.
         return leader if leader in fault.row.targets else ""
     reached = _reached_by(leader, recording.info.nodes, fault)
-    return leader if 2 * len(reached) <= len(recording.info.nodes) else ""
+    reaches_majority = 2 * len(reached) > len(recording.info.nodes)
+    return "" if reaches_majority else leader
 
 
 def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:
-    """Return a sentence if too few voters could reach each other at the end of a fault."""
+    """Return a sentence if too few voters could reach each other at the end of a fault, and otherwise "".
+
+    For example, a partition splits five nodes into {n1}, {n2, n3} and {n4, n5}, and n1 was the leader. Each candidate
+    reaches two voters, itself included, but needs three.
+    """
     info = recording.info
     members = frozenset(info.membership.members)
     needed = info.membership.takeover_quorum
     if info.membership.changes_members:
         quorum = quorum_at(recording, fault.start_ns)
         members, needed = quorum.voters, quorum.to_elect
-    voters = set(members) - {leader} - nodes_down_at(recording, fault.end_ns - 1)
-    if not fault.row.cuts:
+
+    last_active_ns = fault.end_ns - 1
+    voters = set(members) - {leader} - nodes_down_at(recording, last_active_ns)
+    if not fault.row.cuts:  # The targets cannot vote even if they are not down, as in a pause.
         voters.difference_update(fault.row.targets)
     votes = max((len(_reached_by(voter, voters, fault)) for voter in voters), default=0)
     if votes >= needed:

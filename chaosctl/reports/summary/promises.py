@@ -7,10 +7,11 @@ A service may guarantee less than chaosctl assumes. The user declares this with 
 Wrong advice does harm here, because a user who follows it hides a bug. So we first test a promise against the
 recording. There are two kinds of promise, each with its own test:
 
-- Some promises, such as "eventual", change the checks. The recording must pass the changed checks, and must show only
-  the harm that the promise allows.
-- Other promises, such as "no-durability", remove crashes from the faults that chaosctl chooses. All damage must have
-  begun after such a crash.
+1. Some promises remove crashes from the faults that chaosctl chooses. All damage must have begun after such a crash.
+   "no-durability" lets any crash lose data, and "no-fsync" only a power cut. With "no-power-safety", a node need not
+   even start after a power cut.
+2. Other promises, such as "eventual", change the checks. The recording must pass the changed checks, and must show only
+   the harm that the promise allows.
 """
 
 import json
@@ -56,6 +57,9 @@ def promise_advice(recording: Recording, verdict: VerdictDocument) -> str:
     return f"If {PROMISES[promise].allows}, write promise = {value} in [expect]."
 
 
+# Promises that remove crashes.
+
+
 def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> str:
     """Return the promise that removes the faults after which all damage began, or "" if there is none."""
     if any(row.fault.file_point for row in recording.faults):
@@ -68,16 +72,17 @@ def promise_without_crashes(recording: Recording, verdict: VerdictDocument) -> s
 
     failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
     if list(failed) == ["progress"] and fatal_last_power_cut(recording):
-        return "no-power-safety"
-    return _promise_without_causes(recording, failed)
+        return "no-power-safety"  # All went well until the system did not come back from the run's last power cut.
+    return _promise_for_blamed_crashes(recording, failed)
 
 
-def _promise_without_causes(recording: Recording, failed: dict[str, CheckResult]) -> str:
+def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckResult]) -> str:
     """Return the promise that removes the faults behind all failed checks and lost writes, or "" if none does.
 
     Each of these faults must be a crash that chaosctl chose, which we recognize by `adaptive`.
     """
-    causes = [_crash_behind(check, recording) for check in failed.values()]
+    causes = [_fault_behind(check, recording) for check in failed.values()]
+    # A loss that only the final reads show may have happened at any time, so it points to no fault.
     dated_losses = [loss for loss in losses_of(recording) if not loss.read.invoked.final]
     causes += [last_fault_before(loss.read.ended_ns, recording) for loss in dated_losses]
     crashes = []
@@ -94,7 +99,7 @@ def _promise_without_causes(recording: Recording, failed: dict[str, CheckResult]
     return "no-power-safety" if "progress" in failed else "no-fsync"
 
 
-def _crash_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:
+def _fault_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:
     """Return the fault behind a failed check, or None if we cannot tell which fault it was.
 
     Normally, this is the fault that the check blames. If only the final reads show the damage, any fault may have done
@@ -102,12 +107,14 @@ def _crash_behind(check: CheckResult, recording: Recording) -> FaultPeriod | Non
     """
     if check.rank is Rank.PROGRESS:  # No promise allows a node that does not serve.
         return None
-    faults = Phases.of(recording).faults
-    is_unseen_until_end = check.contradiction is None or _is_final(check.contradiction.stuck, recording)
     if blamed := blamed_fault(check, recording):
         return blamed
-    if not is_unseen_until_end or not check.evidence:
+
+    # If the history is not linearizable, `contradiction.stuck` is the operation with the wrong answer.
+    was_seen_before_end = check.contradiction is not None and not _is_final(check.contradiction.stuck, recording)
+    if was_seen_before_end or not check.evidence:
         return None
+    faults = Phases.of(recording).faults
     ends_in_final_read = any(_is_final(row, recording) for row in check.evidence[-1].operations)
     has_only_crashes = all(isinstance(fault.row.fault, Crash) for fault in faults)
     return last_fault_before(END_OF_TIME, recording) if ends_in_final_read and has_only_crashes else None
@@ -117,8 +124,15 @@ def _is_final(row_index: int, recording: Recording) -> bool:
     return any(row.index == row_index and row.final for row in recording.operations)
 
 
+# Promises that change the checks.
+
+
 def _passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -> bool:
-    """Return whether nothing fails if the recording is judged with one more promise."""
+    """Return whether nothing fails if the recording is judged with one more promise.
+
+    For example, "eventual" replaces the check "linearizable" with "eventual-reads". So "linearizable" must be the only
+    check that has not passed, and "eventual-reads" must pass on the same recording.
+    """
     info = recording.info
     promises = (*info.contract.promises, promise)
     old_checks = _checks_with(info.contract.promises, recording)
@@ -144,18 +158,30 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
     if promise == "cache":  # Keys that vanish in a crash do not show that they may vanish at any time.
         return _is_lost_before_crashes(recording)
     if _has_lost_writes(visibility_of(recording)):
-        return False
-    if promise == "no-failover":
+        return False  # None of the remaining promises allows a loss.
+    if promise == "no-failover":  # A single takeover during a fault shows that the design does fail over.
         phase_at = Phases.of(recording).phase_at
         successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
         return all(phase_at(term.start_ns) != FAULTS for term in successors)
-    # This promise excuses only an isolated leader. An old leader that still reaches a majority could have learned that
-    # it was replaced.
     if promise == "stale-leader":
-        side_at = Phases.of(recording).side_at
-        shortest_ns = recording.info.timing.recovery_timeout_ns / 2
-        lasting = [each for each in overlaps_of(recording) if each.end_ns - each.start_ns >= shortest_ns]
-        return all(side_at(each.nodes[0], (each.start_ns + each.end_ns) // 2) == MINORITY for each in lasting)
+        return _were_stale_leaders_isolated(recording)
+    return True
+
+
+def _were_stale_leaders_isolated(recording: Recording) -> bool:
+    """Return whether the old leader was on a minority side whenever two nodes claimed to lead for long.
+
+    An old leader that still reaches a majority could have learned that it was replaced, so no promise excuses it.
+    """
+    side_at = Phases.of(recording).side_at
+    shortest_ns = recording.info.timing.recovery_timeout_ns / 2  # No shorter overlap fails "leader-steps-down".
+    for start_ns, end_ns, leaders in overlaps_of(recording):
+        if end_ns - start_ns < shortest_ns:
+            continue
+        old_leader = leaders[0]
+        middle_ns = (start_ns + end_ns) // 2
+        if side_at(old_leader, middle_ns) != MINORITY:
+            return False
     return True
 
 
@@ -173,10 +199,13 @@ def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
 def _has_lost_writes(visibility: Visibility) -> bool:
     """Return whether any write is lost, even if a later write has hidden the loss.
 
-    We see such a hidden loss if the same node both returned the write, and missed it after it had vanished.
+    For example, n1 returns 7, then the older value 6, and no read returns 7 again. If a client then writes 8, the final
+    reads look right. Both reads must come from the same node, because another node may simply never have got the 7.
     """
-    if visibility.lost or visibility.is_guess:
-        return bool(visibility.lost)
+    if visibility.lost:
+        return True
+    if visibility.is_guess:  # The reads do not tell which writes they include, so we cannot follow a single write.
+        return False
     shown = {(read.call.node, read.key, value) for read in visibility.reads for value in hashable_set(read.values)}
     for write, reads in vanished_writes(visibility.reads).items():
         if any((read.call.node, write.key, write.value) in shown for read in reads):

@@ -63,9 +63,13 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
         return
     if verdict.disturbance and not (verdict.why_cites_disturbance or verdict.disturbance in verdict.reasons):
         yield f"Metrics are disturbed: they describe this machine. {verdict.disturbance}"
-    # Mention an overloaded node even though it did not decide the verdict, as with a temporary overload.
-    if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:
+
+    # "unsteady" means that the system did not work even without faults. If an overload did that, the reasons say so.
+    reasons_cover_overload = verdict.cause in (OVERLOADED, "unsteady")
+    if not reasons_cover_overload and not recording.is_interrupted:
         yield describe_overloads(recording)
+
+    # If timeouts are too short for the network, a lack of progress is unknown, with `timeout_advice` as its reason.
     reasons_name_timeouts = verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_advice
     if not reasons_name_timeouts:
         yield info.timing.timeout_warning
@@ -132,7 +136,10 @@ def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:
 
 
 def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> Iterator[str]:
-    """Explain the first failed check or threshold, and name the others."""
+    """Explain the first failed check or threshold, and name the others.
+
+    If a check has failed for lost writes, we tell of the loss first, even if the first failed check is another one.
+    """
     unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
         check = verdict.checks[failed[0]]

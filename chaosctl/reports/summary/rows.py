@@ -72,7 +72,8 @@ def metric_rows(run: StoredRun) -> list[SummaryRow]:
     """Return the rows in their order."""
     rows = list(_availability(run))
     for threshold in thresholds_of(run):
-        if threshold.metric != "availability" and threshold is not threshold_on(run, "downtime"):
+        has_row_already = threshold.metric == "availability" or threshold is threshold_on(run, "downtime")
+        if not has_row_already:
             rows.append(row_of(run, threshold.metric, threshold))
             if threshold.unanswered:
                 rows.append(SummaryRow(printable(threshold.metric), printable(threshold.unanswered)))
@@ -99,6 +100,7 @@ def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult,
     disturbed or imprecise. `note` is used only if there is no such warning.
     """
     number = number_text(run, name, measured) or "not measured"
+    # For each metric of its price, a pattern gives the words that follow the number.
     words = run.recording.info.contract.price.get(name, "") if measured.value is not None else ""
     value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
@@ -155,7 +157,7 @@ def _availability(run: StoredRun) -> Iterator[SummaryRow]:
 
     for value in values:
         row = row_of(run, "availability", value, _latency_in_region(run, value))
-        if value is values[0]:
+        if value is values[0]:  # Only the first row names the timeout, which applies to all.
             row = row._replace(value=f"{row.value}, within {run.recording.info.timeout:g} s")
         elif not _scope(run, value):
             row = row._replace(value=f"{row.value} overall")
@@ -195,6 +197,7 @@ def _latency_in_region(run: StoredRun, share: MeasuredValue | ThresholdResult) -
 
 def _highlights(run: StoredRun) -> Iterator[SummaryRow]:
     """Yield the price of the pattern and the metrics of `highlight`, unless another row has them."""
+    # The metrics that the rows of consistency, downtime and availability already show.
     in_answers = ["availability", "downtime", "lost-writes", "stale-reads"]
     if not run.recording.info.load.has_clients:
         in_answers = ["takeover-time", "dual-leader-time"]

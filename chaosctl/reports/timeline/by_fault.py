@@ -119,6 +119,7 @@ class FaultTimeline(NamedTuple):
     before: list[Detail]
     shown: list[FaultSummary]
     left_out: int
+    """How many entries are missing from `shown`, because of `MAX_ENTRIES`."""
     after: list[Detail]
     """The details from the time after `duration`, when chaosctl reads what the system has kept."""
 
@@ -188,8 +189,10 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
             entry.row = entry.row._replace(recovery="not tried: no effect")
         entries.append(entry)
 
-    # `bisect_right(starts_ns, time)` gives the number of the entry to which a time belongs. It gives 0 before the first
-    # fault, and `len(starts_ns)` after the end of the run.
+    # `bisect_right(starts_ns, time)` gives the number of the entry to which a time belongs. With two entries:
+    #
+    #     starts_ns           first fault   second fault   end of the run
+    #     number       0 (before)  |      1      |      2       |  3 (after)
     starts_ns = [group.faults[0].start_ns for group in groups]
     end_ns = max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns)
     starts_ns.append(end_ns + 1)
@@ -206,7 +209,8 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     for entry in entries:
         entry.details = details[entry.number]
         entry.lost_count = len(lost_ns[entry.number])
-    return FaultTimeline(details[0], entries, len(groups) - len(entries), details[len(starts_ns)])
+    left_out = len(groups) - len(entries)
+    return FaultTimeline(before=details[0], shown=entries, left_out=left_out, after=details[len(starts_ns)])
 
 
 class _Group(NamedTuple):
@@ -228,7 +232,8 @@ def _groups(recording: Recording) -> list[_Group]:
     count_in_steps = sum(len(group.faults) for group in groups)
     for fault in phases.faults[count_in_steps:]:
         # Operations count for this fault until the next fault that does not overlap it.
-        following = bisect_right(starts_ns, max(fault.start_ns, fault.end_ns - 1))
+        last_active_ns = max(fault.start_ns, fault.end_ns - 1)  # A fault may take no time.
+        following = bisect_right(starts_ns, last_active_ns)
         until_ns = starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1
         groups.append(_Group([fault], until_ns))
     return groups

@@ -52,6 +52,13 @@ A shorter overlap only means that the news of the election was still on its way 
 """
 
 
+_ActiveStops = Counter[tuple[str, str]]
+"""How many faults now keep a node "down" or "paused", such as `{("down", "n1"): 2}` while two crashes overlap.
+
+The state is a fault's `stops_node_as`, which is "" if the fault leaves its targets running.
+"""
+
+
 class Fact(NamedTuple):
     """Something that happened, and when. The other fields tell an outline how to draw it."""
 
@@ -109,13 +116,16 @@ def fact_rows(run: StoredRun, facts: list[Fact], limit: int = MAX_FACTS) -> list
 
 
 def _faults(recording: Recording) -> Iterator[Fact]:
-    """Yield the start of each fault, and its end unless it took no time."""
+    """Yield the start of each fault, and its end unless it took no time.
+
+    Each occurrence of a fault has two rows: "applied" at its start, and "healed" at its end. A fault with a
+    `message_limit` waits for a few messages to hit. We show it as an instant, at the time of the first such message.
+    """
     starts = {row.occurrence: row for row in _fault_starts(recording)}
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     first_hits_ns = _first_hits_ns(recording, {number for number, row in starts.items() if row.fault.message_limit()})
 
-    # For each pair of a state and a node, such as ("down", "n1"): how many faults now keep the node in that state.
-    active = Counter[tuple[str, str]]()
+    active: _ActiveStops = Counter()
     for row in recording.faults:
         if row.phase == "applied":
             active.update((row.fault.stops_node_as, node) for node in row.targets)
@@ -137,15 +147,18 @@ def _fault_starts(recording: Recording) -> list[FaultRow]:
     return [row for row in recording.faults if row.phase == "applied"]
 
 
-def _fault_end(
-    recording: Recording, start: FaultRow, end: FaultRow, active: Counter[tuple[str, str]]
-) -> Iterator[Fact]:
+def _fault_end(recording: Recording, start: FaultRow, end: FaultRow, active: _ActiveStops) -> Iterator[Fact]:
+    """Yield the end of a fault.
+
+    A pause with `head_start` ends in two stages, and so gets two facts. Its nodes resume at `resume_ns`, but stay
+    isolated until the fault is healed. For any other fault, `resume_ns` is the end of time.
+    """
     has_lasted = end.time > start.time and not start.fault.message_limit()
     if not has_lasted and end.fault.stops_node_as != "down":  # A restart is news even if it follows at once.
         return
-    stays_isolated = start.resume_ns < end.time  # Its nodes resume first, and can reach the others only later.
-    is_ours = end.is_cut_short and not stays_isolated
-    text = _describe_end(start, active, is_ours=is_ours, is_complete=recording.complete)
+    stays_isolated = start.resume_ns < end.time
+    is_cut_short = end.is_cut_short and not stays_isolated  # If the nodes had resumed, their pause ended as planned.
+    text = _describe_end(start, active, is_cut_short=is_cut_short, is_complete=recording.complete)
     yield Fact(min(end.time, start.resume_ns), text, _stopped_nodes(start), "recovery")
     if stays_isolated:
         yield Fact(end.time, f"the isolation of {name_nodes(start.targets)} ends")
@@ -195,23 +208,23 @@ def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int
     return {occurrence: sent_ns[number] for occurrence, number in message_ids.items() if number in sent_ns}
 
 
-def _describe_end(start: FaultRow, active: Counter[tuple[str, str]], *, is_ours: bool, is_complete: bool) -> str:
+def _describe_end(start: FaultRow, active: _ActiveStops, *, is_cut_short: bool, is_complete: bool) -> str:
     """Return the words for the end of a fault, such as "n2 restarts".
 
-    `is_ours` means that chaosctl ended the fault because the run was over, and not because the file said so. We do not
-    say that a node restarts or resumes while another `active` fault still keeps it down or paused.
+    `is_cut_short` means that chaosctl ended the fault because the run was over, and not because the file said so. We do
+    not say that a node restarts or resumes while another `active` fault still keeps it down or paused.
     """
     why = " (duration is over)" if is_complete else ""  # An interrupt ends the faults too.
     fault = start.fault
     freed = [node for node in start.targets if not active[fault.stops_node_as, node] and not active["down", node]]
     if freed and fault.stops_node_as:
         verb = "restart" if fault.stops_node_as == "down" else "resume"
-        if is_ours:
+        if is_cut_short:
             return f"chaosctl {verb}s {name_nodes(freed)}{why}"
         verb_suffix = "s" if len(freed) == 1 else ""
         return f"{name_nodes(freed)} {verb}{verb_suffix}"
     subject = fault.noun_phrase(start.name)
-    return f"chaosctl {fault.end_verb} {subject}{why}" if is_ours else f"{subject} {fault.end_verb}"
+    return f"chaosctl {fault.end_verb} {subject}{why}" if is_cut_short else f"{subject} {fault.end_verb}"
 
 
 def _exits(recording: Recording) -> Iterator[Fact]:
@@ -255,6 +268,8 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
 
 
 def _overlapping_leaders(recording: Recording) -> Iterator[Fact]:
+    # chaosctl polls a real program to learn whether it leads. `overlaps_of` has already dropped the overlaps that the
+    # polling alone can explain.
     is_polled = bool(polling_precision_ns(recording))
     shortest_ns = 0 if is_polled else MIN_OVERLAP_S * NS_PER_S
     for start_ns, end_ns, (old_leader, *successors) in overlaps_of(recording):
@@ -283,13 +298,16 @@ def facts_about_clients(recording: Recording) -> Iterator[Fact]:
         clients = clients_text(recording, outage.f, homes)
         at_least = "at least " if outage.is_open else ""
         yield Fact(outage.start_ns, f"{clients} are not served for {at_least}{outage.seconds:.2f} s", is_detail=True)
-        _, latest_end_ns = outage.at_most
-        is_over = outage.end_ns == latest_end_ns and not outage.is_open
+
+        # We say "served again" only if the outage ends with an answer, which is what `latest_end_ns` marks. An open
+        # outage ends only because the load does.
+        is_over = outage.end_ns == outage.latest_end_ns and not outage.is_open
         # If the outage hit only some clients, one of those clients must have got the answer that ends it. After a
         # partition, the first answer may go to a client from the other side.
         if homes:
             is_over &= any((home, outage.end_ns) in answers for home in homes)
-        if is_over and all(period.start_ns != outage.end_ns for period in periods):
+        stays_degraded = any(period.start_ns == outage.end_ns for period in periods)
+        if is_over and not stays_degraded:
             yield Fact(outage.end_ns, f"{clients} are served again", is_detail=True, is_summed_up=True)
 
 

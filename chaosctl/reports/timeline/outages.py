@@ -5,6 +5,11 @@ For example: "0.12 s for the majority, 1.00 s for the clients of n2".
 An outage may hit the whole system, or only some clients. We identify clients by their *home*, which is the node or the
 region to which they belong even after a failover. A `Gap` is the time between two answers, with the outage in it. Its
 `f` names a kind of operation, such as "write", if only that kind went unserved.
+
+The downtime of the system leaves out two things, which therefore get rows of their own (see `metrics/outages.py`):
+
+- Clients that a partition has *cut off* from the side that goes on, such as the clients of n2 above.
+- The time for which chaosctl's own plan has *held* a majority of the nodes down.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -41,7 +46,7 @@ def longest_outage_phrase(recording: Recording) -> str:
     longest = _longest_outage(recording)
     if longest and longest.f:
         words.append(f'for "{longest.f}" operations')
-    elif _spares_cut_off_clients(recording, longest):
+    elif _leaves_out_cut_off_clients(recording, longest):
         phases = demand_of(recording).phases
         has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
         words.append("for the majority" if has_majority else "for the side that went on")
@@ -58,7 +63,7 @@ def further_outages(recording: Recording) -> Iterator[tuple[str, str]]:
     operations were served, and the time for which chaosctl itself held the system down.
     """
     outages = outages_of(recording)
-    counted = notable_outages(outages.select(Slice()))
+    counted = _counted_outages(recording)
     longest_s = max((outage.seconds for outage in counted), default=0)
     if len(counted) > 1:
         yield f"{sum(outage.seconds for outage in counted):.2f} s in all", f"{len(counted)} outages"
@@ -92,12 +97,21 @@ def fault_behind_downtime(recording: Recording) -> FaultPeriod | None:
     return last_fault_before(max(outage.start_ns, first_ns), recording)
 
 
+def _counted_outages(recording: Recording) -> list[Gap]:
+    """Return the outages that count for the system's downtime, except those that are too short to list."""
+    all_operations = Slice()
+    return notable_outages(outages_of(recording).select(all_operations))
+
+
 def _longest_outage(recording: Recording) -> Gap | None:
-    return max(notable_outages(outages_of(recording).select(Slice())), key=attrgetter("seconds"), default=None)
+    return max(_counted_outages(recording), key=attrgetter("seconds"), default=None)
 
 
-def _spares_cut_off_clients(recording: Recording, longest: Gap | None) -> bool:
-    """Return whether the system's downtime leaves out clients that were cut off at the same time."""
+def _leaves_out_cut_off_clients(recording: Recording, longest: Gap | None) -> bool:
+    """Return whether the system's downtime leaves out clients that were cut off during its `longest` outage.
+
+    If the system had no outage, clients that were cut off at any time count.
+    """
     cut_off = merge_spans(gap.span for gap in _cut_off_outages(recording))
     return bool(overlapping_spans(cut_off, longest.span) if longest else cut_off)
 
@@ -122,12 +136,15 @@ def outage_text(recording: Recording, gaps: Sequence[Gap]) -> str:
 def listed_outages(recording: Recording) -> list[ListedOutage]:
     """Return the outages that a timeline shows.
 
-    The clients of a side or a node get a line only if other lines leave out much of their failures.
+    The clients of a side or a node get a line only if other lines leave out much of their failures. We go from large
+    groups to small ones: the system, each side of a partition, and each home. So if a partition cuts off n4 and n5,
+    their side gets a line, which leaves nothing to tell about the clients of n4 alone.
     """
     outages = outages_of(recording)
     phases = demand_of(recording).phases
     listed: list[ListedOutage] = []
     for outage in notable_outages(outages.of_system):
+        # During a partition, "the system" is only the side that goes on, so the line names the clients of that side.
         side = phases.side_of(outage.missed[0].home, outage.start_ns)
         listed.append(ListedOutage(outage, side.homes if side in outages.sides_that_go_on else ()))
 

@@ -96,11 +96,14 @@ def format_measured(
 ) -> str:
     """Format a value with no more digits than the run has measured: "0.14 s", "67 %", ">= 2 s", "under 0.16 s".
 
-    The value of a threshold is never rounded onto or across its limit. Without a value, return "".
+    The value of a threshold is never rounded onto or across its limit. With a limit of 0.1 s, 0.1004 s appears as "more
+    than 0.1 s", because "0.100 s" would seem to meet the limit. Without a value, return "".
+
+    `precision_s` is the precision of a polled time. Only a threshold needs it, because a `MeasuredValue` has its own.
     """
     if measured is None or measured.value is None:
         return ""
-    low, high = measured.bounds or (measured.value, 0)
+    low, high = measured.bounds or (measured.value, 0)  # To `with_bounds`, 0 means no upper bound.
     value = low if measured.is_lower_bound else measured.value
     if isinstance(measured, MeasuredValue):
         precision_s = measured.extra.get("precision_s", 0)
@@ -124,7 +127,7 @@ def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, u
     if unit == "share" and measured.samples <= FEW_SAMPLES and not would_look_like_zero:
         return f"{_percent_rounded_down(number, decimals=0):g} %"
     if unit == "s" and number:  # Always in seconds, so that the times in a column have the same unit.
-        is_rough = bool(measured.bounds) or precision_s >= 0.01
+        is_rough = bool(measured.bounds) or precision_s >= 0.01  # A third decimal would be noise.
         return f"{number:.2f} s" if is_rough else f"{number:.3f} s"
     return format_rounded(number, unit)
 
@@ -143,9 +146,14 @@ def with_bounds(text: str, value: float, upper_bound_s: float, *, is_lower_bound
     """
     if is_lower_bound:
         return f">= {text}"
-    if upper_bound_s and value < min(MIN_WIDTH_S, upper_bound_s / 2):
+    if upper_bound_s and _is_unproven_near_zero(value, upper_bound_s):
         return f"under {math.ceil(100 * upper_bound_s) / 100:.2f} s"
     return text
+
+
+def _is_unproven_near_zero(time_s: float, upper_bound_s: float) -> bool:
+    """Return whether a time is near 0, but may in truth have been more than twice as long."""
+    return time_s < min(MIN_WIDTH_S, upper_bound_s / 2)
 
 
 def range_text(measured: MeasuredValue | ThresholdResult) -> str:
@@ -156,7 +164,7 @@ def range_text(measured: MeasuredValue | ThresholdResult) -> str:
     if not measured.bounds or measured.value is None or measured.is_lower_bound:
         return ""
     low, high = measured.bounds
-    if measured.value < min(MIN_WIDTH_S, high / 2):  # `with_bounds` calls that "under 0.16 s".
+    if _is_unproven_near_zero(measured.value, high):  # `with_bounds` calls that "under 0.16 s".
         return ""
     matters = high - low > MIN_WIDTH_S and (low < measured.value / 2 or high > 2 * measured.value)
     if isinstance(measured, ThresholdResult):

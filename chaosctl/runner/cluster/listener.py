@@ -260,6 +260,7 @@ class NodeListener:
 
     def _on_disk_effect(self, node: str, report: DelayedSyncReport | DiskErrorReport) -> None:
         member = self._members.by_name[node]
+        # A delayed sync counts as an error only if the disk is so slow that `SystemControl` has marked it as failed.
         if isinstance(report, DiskErrorReport) or member.disk_fault == "active":
             member.has_had_disk_error = True
         self._schedule.saw_disk_effect(node)
@@ -299,7 +300,8 @@ class NodeListener:
         member = self._members.by_name[node]
         member.points_seen[point] = nth
 
-        if report.armed:
+        is_wildcard_match = bool(report.armed)
+        if is_wildcard_match:
             # The fault waited for the nth match of a wildcard, so the schedule knows it under that description. A node
             # counts such points anew after a restart, so we disarm this one, or it would fire again.
             point = report.wildcard

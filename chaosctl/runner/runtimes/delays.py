@@ -11,7 +11,9 @@ The run itself may be what keeps the machine busy. It is *saturated* if its own 
 either a thread has a backlog or many threads queue for each core. Each wait may then be short, while the queues grow
 without a limit.
 
-All times are on the clock of the experiment, which passes `slowdown` times slower than real time (see `cpu_probe.py`).
+Two clocks meet here. The kernel's counters, which are `CpuTime` and `cpu_wait_ns`, are in *real time*. What
+`DelayMonitor` is told and what it reports is in *run time*, which passes `slowdown` times slower (see `cpu_probe.py`).
+With a slowdown of 4, a window of 50 ms takes 200 ms of real time, and a real wait of 40 ms is a delay of 10 ms.
 """
 
 import os
@@ -183,7 +185,7 @@ class DelayMonitor:
         runner_ran_ns = 0
         for name, pid in self.pids_by_name().items():
             for thread, now in cpu_times(pid).items():
-                before = self._last_sample_by_thread.get(thread, now)
+                before = self._last_sample_by_thread.get(thread, now)  # A new thread counts from this sample on.
                 self._last_sample_by_thread[thread] = now
                 used = CpuTime(now.ran_ns - before.ran_ns, now.waited_ns - before.waited_ns)
                 self._record_wait(name, thread, used, real_ns)
@@ -196,7 +198,11 @@ class DelayMonitor:
             self._record_saturation()
 
     def _record_wait(self, process: str, thread: str, used: CpuTime, real_ns: float) -> None:
-        """Record a thread's wait in one window. Its waits add up for as long as it does not catch up with its work."""
+        """Record a thread's wait in one window. `real_ns` is the length of that window in real time.
+
+        The waits add up for as long as the thread has a backlog for lack of a CPU. If it waits for 20 ms in each of
+        three such windows, we record delays of 20, 40 and 60 ms.
+        """
         delay_ns = round(used.waited_ns / self._slowdown)
         backlog_ns = self._backlog_ns_by_thread.pop(thread, 0)
         never_rested = used.ran_ns + used.waited_ns > BUSY_SHARE * real_ns
@@ -213,7 +219,7 @@ class DelayMonitor:
         """
         start_ns = self._windows[0].start_ns
         length_ns = self._last_sample_ns - start_ns
-        one_core_ns = length_ns * self._slowdown
+        one_core_ns = length_ns * self._slowdown  # The real CPU time that one core had to offer.
         all_cores_ns = one_core_ns * self._core_count
         ran_ns = 0
         wanted_ns: Counter[str] = Counter()  # For how long each thread had work.

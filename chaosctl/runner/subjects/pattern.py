@@ -80,6 +80,7 @@ class PatternSubject(Subject):
         self.always_answers = isinstance(pattern.roles, AlwaysAnswering)
         self.deployment_class = AlwaysAnsweringDeployment if self.always_answers else PatternDeployment
 
+        # `pattern.grace` is the time that the pattern needs to recover. Longer timeouts or a slow network add to it.
         self.extra_recovery_s = self.timeouts.extra_recovery_s(pattern.grace)
         self._recovery_s = pattern.grace + self.extra_recovery_s
         self.default_workload = next(iter(pattern.workloads), "")
@@ -132,6 +133,7 @@ class PatternSubject(Subject):
         # Nor does any node exchange messages with an optional role that runs nowhere.
         absent_roles = tuple(role for name, role in self.pattern.roles.items() if name not in self.placement)
         left_out = client_types.union(vocabulary.message_types(absent_roles))
+        # Nor are an operator's messages sent, unless there is a spare node to add or a fault that gives a command.
         if not self.spares() and not any(isinstance(fault, Operator) for fault in self.experiment.faults):
             left_out.update(self.pattern.operator_messages)
         return [name for name in vocabulary.message_types(tuple(self.pattern.roles.values())) if name not in left_out]
@@ -156,7 +158,7 @@ class PatternSubject(Subject):
         """Do nothing: a pattern names no programs."""
 
     def node_timeouts(self) -> list[TimeLimit]:
-        if self.backend_kinds:
+        if self.backend_kinds:  # With real servers, we assume a typical timeout, as for any real program.
             return super().node_timeouts()
         return [TimeLimit(seconds, key) for seconds, key in self.timeouts.harmless_stalls()]
 
@@ -265,8 +267,8 @@ class PatternSubject(Subject):
         if self.pattern.quorum is None:
             return replace(info, membership=membership)
         election_quorum, quorum = options.quorums(self.pattern.quorum(member_count))
-        # Quorums can shut out one side of a partition only if the two kinds of quorum always overlap. Otherwise each
-        # side may have a quorum of its own.
+        # Quorums can shut out one side of a partition only if the two kinds of quorum always overlap. With five
+        # members, 4 to elect and 2 to serve do. With 3 and 2, one side can elect a leader while the other still serves.
         can_exclude = options.uses_quorum() and election_quorum + quorum > member_count
         if can_exclude:
             membership = replace(membership, takeover_quorum=election_quorum)

@@ -12,6 +12,9 @@ item, or the money of a customer. So an order that took the stock but not the pa
     audit      null                                           {"a0": 90, "a3": 100}
 
 A transfer may also name a *guarantor*, a third account that must be able to pay the amount too.
+
+A `small_script` is the list of operations for the model checker. It can afford only the first few, so each script
+begins with two transactions that conflict, and with the audits that would show the damage.
 """
 
 from random import Random
@@ -68,6 +71,7 @@ class AuditedWorkload(Workload):
         return self.spread(*transactions[:2], *audits, *transactions[2:])
 
     def objects_written(self, invocation: Invocation) -> list[Any]:
+        """Return the accounts that a transaction names, such as ["a0", "a1"]. An audit has no value, and names none."""
         return [name for field, name in (invocation.value or {}).items() if field not in ("amount", "price")]
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
@@ -155,6 +159,7 @@ class Bank(AuditedWorkload):
         return {"type": message_type, **invocation.value}
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
+        """Also note that an audited node has now shown its opening balances."""
         outcome = super().outcome(invocation, reply)
         if invocation.f == "audit" and invocation.node is not None:
             self._awaiting_first_audit.discard(invocation.node)

@@ -2,7 +2,13 @@
 
 A comparison runs several variants of an experiment with the same seeds, and has one *column* for each variant.
 The document has each column's verdicts and each metric's median over the seeds. A value is marked better or worse than
-the first column's if the difference is significant in a two-sided test.
+the first column's if the difference is significant in a two-sided test. Each metric has one value per column, in the
+same order. This is an extract, and `CompareDocument` explains all keys:
+
+    "columns": [{"verdicts": {"pass": 20}}, {"verdicts": {"pass": 18, "fail": 2}, "violated": {"linearizable": 2}}],
+    "metrics": [
+      {"metric": "downtime", "values": [{"median": 0.4}, {"median": 1.5, "difference": 1.1, "rating": "worse"}]}
+    ]
 
 With `compare --command`, the first column is the old version of a user's program, and the others are new versions.
 Only failed checks, missed thresholds, downtime and availability then decide the exit code. Among dozens of other
@@ -134,6 +140,7 @@ def exit_code_of_regressions(document: CompareDocument, regressions: list[str]) 
     _old, *new_columns = document["columns"]
     if document["is_interrupted"]:
         return ExitCode.INTERRUPTED
+    # "died" lists the seeds that crashed their worker process, and so have no verdict.
     if any(RUN_ERROR_VERDICT in column["verdicts"] or column["died"] for column in document["columns"]):
         return ExitCode.RUN_ERROR
     if regressions:
@@ -221,15 +228,16 @@ def _judged_values(position: int, column: Column) -> Values:
     at_most = {}
     upper_bounds = []
     for seed, result in column.results.items():
-        if not result.thresholds:
+        if not result.thresholds:  # The run broke down before it was judged.
             continue
         judged = result.thresholds[position]
+        # A value that rests on no observation says nothing, so we leave it out.
         if judged.value is not None and judged.samples:
             measured[seed] = judged.value
             at_most[seed] = math.inf if judged.is_lower_bound else judged.value
         if judged.bounds:
-            upper_bounds.append(judged.bounds[1])
-    return Values(measured, at_most, median(upper_bounds or [0]))
+            upper_bounds.append(judged.bounds[1])  # The true value lies in [lowest, highest].
+    return Values(measured, at_most, upper_bound=median(upper_bounds) if upper_bounds else 0)
 
 
 def _compare_metrics(columns: Sequence[Column], *, is_rated: bool) -> list[ComparedMetric]:

@@ -172,16 +172,23 @@ class _Shrinker:
         self._is_simulated = subject_of(result.experiment).default_runtime == "simulation"
 
     def run(self) -> ShrinkResult:
-        """Reduce until a whole round changes nothing, or until the budget is spent."""
+        """Reduce until a whole round changes nothing, or until the budget is spent.
+
+        We first drop whole parts, such as faults. In simulation, we then shorten a storm, or else try to replace the
+        random treatment of messages with single faults. After that come the rounds, which also lower numbers.
+        """
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)
         try:
             is_storm = self._is_simulated and self._cut_storm(reduction)
             reduction.remove_parts()
-            if is_storm:
+            if is_storm:  # With fewer faults, the run may fail sooner.
                 reduction.cut_tail()
             elif self._is_simulated and has_random_messages(reduction.smallest):
+                # This starts over from the original experiment. If it finds nothing, we keep what we have.
                 reduction = without_chance(result.experiment, self._still_fails) or reduction
+            # Try a script even if the first round changes nothing, because a script gives the next round more to
+            # remove.
             reduction.reduce_once()
             self._try_script(reduction)
             while reduction.reduce_once():
@@ -211,6 +218,7 @@ class _Shrinker:
         return True
 
     def _try_script(self, reduction: Reduction) -> None:
+        """Replace a random workload with the first script of its operations that still fails, if there is one."""
         if self._is_simulated and not reduction.smallest.workload.script:
             for proposal, _ in scripted_proposals(reduction.smallest):
                 if reduction.try_script(proposal):

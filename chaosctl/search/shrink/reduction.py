@@ -121,13 +121,13 @@ class Reduction:
         Everything before the new end stays the same.
         """
         passing_s = 0.0
-        while (middle_s := _midpoint(passing_s, self.smallest.duration, passing_s)) is not None:
+        while (middle_s := _midpoint(passing_s, self.smallest.duration, is_integer=False)) is not None:
             shorter = self.smallest
             late = _entries_from(shorter, middle_s)
             for path, entries in late.items():
                 remaining = [each for each in _value_at(shorter, path) if each not in entries]
                 shorter = _with_value(shorter, path, remaining)
-            if self._try_value(("duration",), middle_s, shorter):
+            if self._try_value(("duration",), middle_s, base=shorter):  # On success, `smallest` has this duration.
                 for path, entries in late.items():
                     self._note_removed(path, entries)
             else:
@@ -191,14 +191,15 @@ class Reduction:
 
         failing = _magnitude(value)
         passing = minimum
-        tries = MAX_LINEAR_TRIES if isinstance(value, int) else 1
+        is_integer = isinstance(value, int)
+        tries = MAX_LINEAR_TRIES if is_integer else 1
         first_candidates = [minimum + step for step in range(tries)]
         for candidate in first_candidates:
             if candidate < failing and self._try_value(path, _as_type_of(value, candidate)):
                 return
             passing = candidate
 
-        while (middle := _midpoint(passing, failing, value)) is not None:
+        while (middle := _midpoint(passing, failing, is_integer=is_integer)) is not None:
             if self._try_value(path, _as_type_of(value, middle)):
                 failing = middle
             else:
@@ -281,9 +282,9 @@ def _as_type_of(value: Range | float, size: float) -> Range | float:
     return Range(size, size) if isinstance(value, Range) else type(value)(size)
 
 
-def _midpoint(passing: float, failing: float, value: Range | float) -> float | None:
-    """Return the next value to try, or None if bisection is finished. Only the type of `value` matters."""
-    if isinstance(value, int):
+def _midpoint(passing: float, failing: float, *, is_integer: bool) -> float | None:
+    """Return the next value to try, or None if bisection is finished."""
+    if is_integer:
         middle = (passing + failing) // 2
     elif failing > BISECTION_RATIO * passing:
         middle = round((passing + failing) / 2, 3)  # Whole milliseconds, for durations.

@@ -54,6 +54,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
     leader_event, _ = subject.leader_events()
     target = "leader" if leader_event else "random"
     # Each partition lasts as long as the pattern needs to recover. Before it, the network is healthy for half as long.
+    # So if a recovery takes 2 s, the partitions last from 1 to 3 s, from 4 to 6 s, and from 7 to 9 s.
     times = {"at": f"{recovery_ms // 2}ms", "every": f"{3 * recovery_ms // 2}ms", "duration": f"{recovery_ms}ms"}
     faults = [{"kind": "partition", "shape": "isolate", "target": target, **times}] if len(subject.nodes) > 1 else []
     duration = f"{PARTITIONS * 3 * recovery_ms // 2}ms"
@@ -72,6 +73,7 @@ def pilot_of(experiment_toml: str) -> Pilot:
 
     default_s = DEFAULT_PACE_S * subject.timeouts.factor
     takeovers_s = _takeovers_s(recording)
+    # A recovery fits into the grace period, so a timeout that outlasts that period cannot be what sets its pace.
     timeouts_s = [each for each in subject.timeouts.timeouts_s if each < subject.default_grace_s]
     pace_s = median(takeovers_s or timeouts_s or [default_s])
     events = sorted({row.event for row in recording.events if row.role != RUNNER})

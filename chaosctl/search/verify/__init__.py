@@ -127,14 +127,15 @@ class Verification:
         self.is_interrupted = False
         self.wall_s = 0.0
 
-        self._wanted = self.judge.checks.keys() & plan.experiment.expect.violates
+        # The checks in `expect.violates` that can judge an unfinished run. Only the seeds can violate the others.
+        self._expected_checks = self.judge.checks.keys() & plan.experiment.expect.violates
         self._play = partial(judged_run, self.scope, self.judge)
         self._memo = Memo(self.model, self.judge)
         self._random = random_stream(plan.seed, "verify")
         self._exhaustive_work: deque[Work[None]] = deque()
         self._searches: dict[int, ExhaustiveSearch] = {}
         self._earlier_state_count = 0
-        self._offers: Counter[int] = Counter()  # How many counterexamples were shortened, by their score.
+        self._shortened_by_score: Counter[int] = Counter()
         self._unconfirmed_count = 0
         self._deadline = 0.0
 
@@ -154,6 +155,7 @@ class Verification:
         if self.seeds and self.seeds.has_answer:
             return True
         found = self.counterexample
+        # A run that may need a fault which the pattern does not claim to tolerate proves no bug.
         if found is None or self.scope.untolerated_fault(found.steps):
             return False
         return found.violated.issuperset(self.scope.plan.experiment.expect.violates)
@@ -198,6 +200,7 @@ class Verification:
         else:
             most_operations = min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS)
             self._exhaustive_work.extend(self._grow(operations) for operations in range(1, most_operations + 1))
+        # With a script, the seeds draw no new faults, so random runs must try other orders (walks.py).
         if scope.plan.experiment.workload.script and not scope.has_named_bounds:
             self._exhaustive_work.append(self._try_random_runs())
         process = psutil.Process()
@@ -214,7 +217,8 @@ class Verification:
             elif self.seeds and rounds > HEAD_START_ROUNDS:
                 self.seeds.take_turn(self._deadline)
             on_progress()
-            if self.has_answer or (self.counterexample and self._wanted <= self.counterexample.violated):
+            # Once we have all that this search can show, it goes on for a while only to find a shorter run.
+            if self.has_answer or (self.counterexample and self._expected_checks <= self.counterexample.violated):
                 rounds_left -= 1
 
     # The exhaustive search.
@@ -260,8 +264,10 @@ class Verification:
                 bounds = bounds.grown(scope.limits)
                 continue
             if not scope.is_script_fixed:
+                # The very first search got nowhere without a timer, so the protocol probably begins with an election.
+                # We add a search without operations, because an election alone may be small enough to finish.
                 if operations == 1 and bounds == Bounds():
-                    self._exhaustive_work.append(self._grow(0))  # An election alone may be small enough to finish.
+                    self._exhaustive_work.append(self._grow(operations=0))
                 if bounds.timers == MAX_FRUITLESS_TIMERS:
                     return
             bounds = bounds._replace(timers=bounds.timers + 1)
@@ -286,7 +292,7 @@ class Verification:
         for seed in range(SEEDS_TO_CONFIRM if self.model.draws_numbers else 1):
             run = self._play(seed, steps)
             if run.violated & violated:
-                self._offer(run, violated)
+                self._shorten_and_keep(run, violated)
                 return
             yield
         self.doubt = (
@@ -303,7 +309,7 @@ class Verification:
             run = random_run(self.scope, self._random)
             violated, _ = self.judge.judge(run.log.finish(), has_messages=True)
             if violated and self._is_of_interest(violated):
-                self._offer(JudgedRun(run.seed, run.steps, violated), violated)
+                self._shorten_and_keep(JudgedRun(run.seed, run.steps, violated), violated)
             yield
 
     # Choosing the counterexample. We prefer the run that violates the most checks in `expect.violates`, and among
@@ -313,7 +319,7 @@ class Verification:
         """Return 0 without a violation, and otherwise 1 plus the number of expected checks that are violated."""
         if not violated:
             return 0
-        return 1 + len(self._wanted & violated)
+        return 1 + len(self._expected_checks & violated)
 
     def _best_first(self, run: JudgedRun) -> tuple[int, tuple[int, int]]:
         return -self._score(run.violated), run.size
@@ -321,12 +327,16 @@ class Verification:
     def _is_of_interest(self, violated: frozenset[str]) -> bool:
         score = self._score(violated)
         best_score = self._score(self.counterexample.violated) if self.counterexample else 0
-        return score >= best_score and self._offers[score] < MAX_COUNTEREXAMPLES
+        return score >= best_score and self._shortened_by_score[score] < MAX_COUNTEREXAMPLES
 
-    def _offer(self, found: JudgedRun, suspected: frozenset[str]) -> None:
-        """Shorten a counterexample, and keep it if it is the best so far."""
+    def _shorten_and_keep(self, found: JudgedRun, suspected: frozenset[str]) -> None:
+        """Shorten a counterexample, and keep it if it is the best so far.
+
+        `suspected` is what the search saw violated, which may differ from what live nodes did. We count the attempt
+        under that score, because `_is_of_interest` is asked before live nodes run.
+        """
         self.model.shared_variables.require_unchanged()
-        self._offers[self._score(suspected)] += 1
+        self._shortened_by_score[self._score(suspected)] += 1
         score = self._score(found.violated)
         for run in shrinking(found, self._play, lambda attempt: self._score(attempt.violated) >= score):
             if self.counterexample is None or self._best_first(run) < self._best_first(self.counterexample):

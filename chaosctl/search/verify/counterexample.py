@@ -54,7 +54,12 @@ def steps_of(model: StateSpace, path: Trace) -> list[Step]:
     """Return the steps with which live nodes follow a path through the model.
 
     Most inputs of the model (see `model.Input`) become one step each. Two kinds are merged into the step before them: a
-    sync that finishes at once, and a point at which a crash cuts that step off.
+    sync that finishes at once, and a point at which a crash cuts that step off. For example:
+
+        inputs of one transition     steps
+        (5, SYNC)                    message 5 arrives, with syncs=1
+        (5, FIRST_POINT, RESTART)    message 5 arrives, with `crash_at` its first point; then a "crash" restarts
+        (SYNC,)                      a "sync": the slow sync of an earlier step ends
 
     We also follow which messages are sent. The model gives equal messages one number, but a step must say which of the
     copies arrives.
@@ -67,7 +72,7 @@ def steps_of(model: StateSpace, path: Trace) -> list[Step]:
         for number in messages:
             deliveries[number].append(delivery_of(decode_envelope(model.messages[number].line), copies))
 
-    note_sent(range(len(model.scope.requests)))
+    note_sent(range(len(model.scope.requests)))  # The clients' requests have the first numbers.
     steps: list[Step] = []
     for first_state, inputs in path:
         state = first_state
@@ -89,7 +94,7 @@ def steps_of(model: StateSpace, path: Trace) -> list[Step]:
             elif taken == SYNC:  # A quick sync belongs to the step that began it.
                 step = steps.pop()
                 syncs = (step.syncs or 0) + 1
-            else:
+            else:  # A timer. One function may wait for several, so `nth` says which.
                 *earlier, function = state.timers[: FIRST_TIMER - taken + 1]
                 step = Step(state.node, "timer", function, nth=earlier.count(function))
 
@@ -151,6 +156,7 @@ def gap_in(scope: BoundedSystem, found: JudgedRun) -> Step | None:
     run.play(found.steps)
     for message in run.messages:
         last_number = run.machines[message.step.node].order.arrived[message.step.sender]
+        # A client's request has no position, because only the links between nodes are ordered.
         if message.position and not message.arrivals and message.position.number < last_number:
             return message.step
     return None

@@ -98,6 +98,9 @@ Candidate = tuple[NodeState, int, Cost]
 A move takes from the budget only the cost of the cheapest way to make it. If the node reached this candidate in a more
 expensive way, such as with one more timer, the difference is its debt. The debt is added to the cost of the next move
 that starts from this candidate.
+
+For example, n1 may send the same message at once, or after a timer has silently changed it. The move costs nothing, and
+has two candidates: the first without debt, and the second with a debt of one `TIMER`.
 """
 
 Effect = tuple[int, tuple[NodeObservation, ...]]
@@ -112,7 +115,7 @@ and each of `node_orders` for the sequence at one node. `Memo` gives each distin
 """
 
 
-class TransitionGroup(NamedTuple):
+class NodeMove(NamedTuple):
     """A *move*: all ways in which a node can have one effect at one cost. `candidates` are the states they lead to."""
 
     effect: Effect
@@ -200,7 +203,7 @@ class Memo:
                 inputs.append(SYNC)
             if _fits(CRASH, budget):
                 inputs.append(RESTART)
-            without_messages = [each for taken in inputs for each in self._with_effect(state, taken, budget)]
+            without_messages = [each for taken in inputs for each in self._transitions_for(state, taken, budget)]
             self._transitions[key] = 0, without_messages
             yield
         while True:
@@ -211,8 +214,8 @@ class Memo:
             lowest_bit = untried & -untried
             number = lowest_bit.bit_length() - 1
             is_new = number not in state.reactions
-            self._transitions[key] = tried | lowest_bit, [*transitions, *self._with_effect(state, number, budget)]
-            if is_new:
+            self._transitions[key] = tried | lowest_bit, [*transitions, *self._transitions_for(state, number, budget)]
+            if is_new:  # The node's code may have run, which is slow, so let others take a turn.
                 yield
 
     def start_of(self, node: str) -> Transition:
@@ -223,14 +226,16 @@ class Memo:
         """Return the number of the sequence that extends the sequence number `before` by this observation."""
         return self._sequences.setdefault((before, node, observation), len(self._sequences) + 1)
 
-    def _with_effect(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
+    def _transitions_for(self, state: NodeState, taken: Input, budget: Cost) -> Iterator[Transition]:
         """Yield the transitions that begin with the input `taken`, leaving out any that do nothing at all.
 
         A timer counts against the bounds only if it changes the node or causes an observation, so a resend is free.
         """
+        # An `Input` from 0 up is the number of a message, and one from FIRST_TIMER down is a timer.
         is_message = taken >= 0
         if is_message and not state.order.may_arrive(self.model.messages[taken].position):
             return
+        # Reduction 3: skip a timer that wakes a task with nothing left to do.
         if self.model.scope.table.reductions and self.model.react(state, taken).only_ends_a_task:
             return
         is_request = is_message and taken < len(self.model.scope.requests)
@@ -240,6 +245,9 @@ class Memo:
         for transition in self._endings(nothing_yet, taken, budget):
             if transition.after is not state or transition.observations:
                 yield transition._replace(cost=transition.cost + TIMER) if taken <= FIRST_TIMER else transition
+            # The node ends as it began. That still matters if it sends something, if a client's operation begins
+            # (`_take` adds that observation), or if its variables had other values meanwhile, which invariants must
+            # see.
             elif transition.sent or is_request or (state.variables and passing_variables(state, transition.inputs)):
                 yield transition
 
@@ -256,6 +264,7 @@ class Memo:
         if _fits(done.cost + CRASH, budget):
             for cut_off in self._cut_off(so_far, taken, done):
                 yield from self._endings(cut_off._replace(cost=done.cost + CRASH), RESTART, budget)
+        # A message or a timer may come during an earlier slow sync. That sync is paid for, and simply goes on.
         is_same_sync = so_far.after.is_syncing and taken not in (SYNC, RESTART)
         if not after.is_syncing or is_same_sync:
             yield done
@@ -281,8 +290,10 @@ class Memo:
             messages = reaction.messages[:message_count]
             observations = reaction.observations[:observation_count]
             part = self._with_output(so_far, (taken, FIRST_POINT - number), reaction.after, messages, observations)
-            has_effect = taken == SYNC or messages or len(part.observations) > len(so_far.observations)
-            if has_effect and len(part.observations) < later_count:
+            # If the node has done nothing yet, a crash here equals a crash before the input. The end of a sync always
+            # counts, because it has changed the disk.
+            has_done_something = taken == SYNC or messages or len(part.observations) > len(so_far.observations)
+            if has_done_something and len(part.observations) < later_count:
                 later_count = len(part.observations)
                 yield part
 
@@ -298,6 +309,8 @@ class Memo:
         sent = so_far.sent
         for number in messages:
             sent |= 1 << number
+        # This entry has what any check reads, whatever its timing. We always keep a crash, because `RunLog` counts the
+        # incarnations by it.
         reads = self.reads[Timing.NO_ORDER]
         visible = [each for each in observations if each.kind == "crash" or reads.includes(each)]
         return so_far._replace(
@@ -322,7 +335,7 @@ class ExhaustiveSearch:
         self._requests = (1 << operations) - 1  # As a set of messages, of which the requests are the first.
         self._reduces = memo.model.scope.table.reductions
         self._starts = [memo.start_of(node) for node in self._nodes]
-        self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[TransitionGroup]] = {}
+        self._moves: dict[tuple[frozenset[Candidate], int, Cost], list[NodeMove]] = {}
         self._sets: dict[frozenset[Candidate], frozenset[Candidate]] = {}  # Equal sets share their memory.
         self._affordable = cache(_affordable)
         # By level: for equal messages and history, the list of the states that no other one covers.
@@ -360,6 +373,7 @@ class ExhaustiveSearch:
         for node, start in enumerate(self._starts):
             sent |= start.sent
             history = self._memo.extended(history, node, start.observations)
+        # Each node has one candidate, which has received nothing and has no debt.
         candidates = tuple(frozenset({(start.after, 0, 0)}) for start in self._starts)
         return State(sent, history, candidates, budget=int.from_bytes(bytes(self.bounds), "little"))
 
@@ -389,6 +403,7 @@ class ExhaustiveSearch:
                 self._moves[key] = yield from self._find_moves(state, node)
             for move in self._moves[key]:
                 _, observations = move.effect
+                # The move only sends, is free, and lets the node stay in each of its candidates.
                 if self._reduces and not observations and not move.cost and move.candidates >= candidates:
                     return [self._after(state, node, move._replace(candidates=candidates))]  # Reduction 3.
                 moves.append((node, move))
@@ -400,7 +415,7 @@ class ExhaustiveSearch:
         own_messages = self._model.inboxes[name] | self._model.outboxes[name]
         return state.candidates[node], state.sent & own_messages, state.budget
 
-    def _after(self, state: State, node: int, move: TransitionGroup) -> State:
+    def _after(self, state: State, node: int, move: NodeMove) -> State:
         sent, observations = move.effect
         history = self._memo.extended(state.history, node, observations) if observations else state.history
         candidates = (*state.candidates[:node], move.candidates, *state.candidates[node + 1 :])
@@ -409,7 +424,7 @@ class ExhaustiveSearch:
             candidates = tuple(self._affordable(each, budget) for each in candidates)
         return State(state.sent | sent, history, candidates, budget, state, node, move.effect)
 
-    def _find_moves(self, state: State, node: int) -> Work[list[TransitionGroup]]:
+    def _find_moves(self, state: State, node: int) -> Work[list[NodeMove]]:
         """Return one move for each effect that a node can have, and each cheapest way to have it: reduction 2."""
         _, ends_by_effect = yield from self._explore_node(state, node)
         moves = []
@@ -420,7 +435,7 @@ class ExhaustiveSearch:
                     candidates = frozenset(
                         (after, received, cost - price) for after, received, cost in group if _fits(price, cost)
                     )
-                    moves.append(TransitionGroup(effect, price, self._sets.setdefault(candidates, candidates)))
+                    moves.append(NodeMove(effect, price, self._sets.setdefault(candidates, candidates)))
         return moves
 
     def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
@@ -434,9 +449,10 @@ class ExhaustiveSearch:
         queue = sorted(state.candidates[node], key=_simplest_first)
         silent: _Links = dict.fromkeys(queue)
         ends_by_effect: defaultdict[Effect, _Links] = defaultdict(dict)
-        for number, candidate in enumerate(queue, 1):
+        for number, candidate in enumerate(queue, 1):  # The queue grows with each silent transition.
             before, _, debt = candidate
             for transition in (yield from self._memo.transitions(before, inbox, state.budget - debt)):
+                # The shared list also has transitions for messages that nobody has sent in this state.
                 if transition.message & unsent:
                     continue
                 end, observations = self._take(candidate, transition)
@@ -470,12 +486,15 @@ class ExhaustiveSearch:
             return None, ()
         if message & self._requests & ~received:  # A client's request arrives for the first time.
             observations = (NodeObservation("request", self._clients[inputs[0]]), *observations)
+        # A message that only makes the node send, such as a request that it refuses, does not count as acted on, and
+        # may come again for free. But if it can arrive only once, we must remember that it has.
         if after is not before or observations or message & arrives_once:
             if message & received:
                 cost += DUPLICATE
             received |= message
         if RESTART in inputs:
-            # Senders retry, so a restarted node gets its messages again for free.
+            # Senders retry, so a restarted node gets its messages again for free. The exceptions are the requests,
+            # which a client sends only once, and the messages that the network never duplicates.
             received &= self._requests | arrives_once
         return (after, received, debt + cost), observations
 
@@ -514,6 +533,7 @@ class ExhaustiveSearch:
         for state, before in _way_back(last):
             silent, ends_by_effect = yield from self._explore_node(before, state.mover)
             after, received, debt = chosen[state.mover]
+            # `_find_moves` has taken the move's cost off each debt, so add it again to find the candidate.
             price = before.budget - state.budget
             link = ends_by_effect[state.effect][after, received, debt + price]
             while link is not None:

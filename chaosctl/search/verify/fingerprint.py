@@ -189,10 +189,13 @@ class SharedVariables:
         self._before = self._fingerprints()
         _, objects = _describe((value for name, value in self._variables() if name in self._before), ())
         self.objects_by_id = {id(each): each for each in objects}
+        """The objects that these variables refer to, which are the `shared_ids` for `fingerprint`."""
 
     def require_unchanged(self) -> None:
         """Raise CannotVerify with the name of a variable that has changed."""
         for name, value in self._variables():
+            # An iterator that we could not read has no fingerprint, but each use would change it. An open file is an
+            # iterator too, and is allowed.
             if isinstance(value, Iterator) and not isinstance(value, IOBase) and name not in self._before:
                 raise CannotVerify(f"{name} is an iterator that all nodes share. Keep it in an attribute of the role.")
         for name, now in self._fingerprints().items():
@@ -231,13 +234,14 @@ _PartsOf = Callable[[Any], Iterable[object]]
 @cache
 def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:  # noqa: PLR0911 - one for each family of types.
     """Return the tag of a type, a function that lists the parts of an instance, and whether instances are mutable."""
-    tag = (id(kind),)
+    tag = (id(kind),)  # A tuple, so that no plain value can look like a tag.
     if issubclass(kind, WITHOUT_OWN_STATE):
         return tag, None, False
     if issubclass(kind, KNOWN_BY_IDENTITY):
         return tag, lambda value: (id(value),), False
     if issubclass(kind, KNOWN_BY_REPR) or kind.__module__ in ("typing", "operator"):
         return tag, lambda value: (repr(value),), kind in (bytearray, count)
+    # A Struct with `dict=True` may have attributes besides its fields, so it counts as an ordinary instance.
     if issubclass(kind, msgspec.Struct) and not kind.__struct_config__.dict:
         return tag, msgspec.structs.astuple, not kind.__struct_config__.frozen
     if kind in _PARTS_BY_TYPE:
@@ -254,6 +258,7 @@ def _rule_for(kind: type) -> tuple[object, _PartsOf | None, bool]:  # noqa: PLR0
 def _instance_rule(kind: type) -> _PartsOf:
     """Return a function that lists the attributes of an instance, and the content of its built-in base class."""
     known_base = next((base for base in kind.__mro__ if base in _PARTS_BY_TYPE), None)
+    # A base class in C whose instances are larger than a bare `object` keeps data where Python cannot list it.
     has_hidden_fields = any(
         base.__flags__ & IMMUTABLE_TYPE_FLAG and base.__basicsize__ > object.__basicsize__ for base in kind.__mro__
     )
@@ -269,7 +274,7 @@ def _instance_rule(kind: type) -> _PartsOf:
         attributes = getattr(value, "__dict__", {})
         found = [" ".join(attributes), *attributes.values()]
         for name in slots:
-            found.append(getattr(value, name, ...))
+            found.append(getattr(value, name, ...))  # `...` stands for a slot that is not set.
         if known_base is not None:
             found += _PARTS_BY_TYPE[known_base](value)
         return found
@@ -326,11 +331,11 @@ def _layout_of(members: AbstractSet[object]) -> list[int]:
     is_power_of_two = slot_count & (slot_count - 1) == 0
     if inside.used != len(members) or not is_power_of_two:  # This Python has another `PySetObject`.
         raise InvisibleState(members)
-    addresses = inside.table[0 : 2 * slot_count : 2] if inside.fill else []
+    addresses = inside.table[0 : 2 * slot_count : 2] if inside.fill else []  # `fill` counts the slots ever used.
     # A slot is False if it is empty, True if its element was removed, and otherwise the element's rank, from 2.
     ranks = {id(member): rank for rank, member in enumerate(sorted(members, key=repr), 2)}
     slots = [ranks.get(address, bool(address)) for address in addresses]
-    return [inside.finger, *slots]
+    return [inside.finger, *slots]  # `finger` is the slot at which `pop` begins to look.
 
 
 def _cached_function_parts(function: Any) -> list[object]:

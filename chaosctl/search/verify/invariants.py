@@ -8,6 +8,10 @@ state of the system is a state of the search, followed by silent transitions, wh
 node, we collect its *views*: the values that its variables can reach silently. We then check every *choice* of one view
 per node, provided that the budget covers the debts of all these views together.
 
+For example, n1 and n2 may each be able to make itself the leader with one timer, and without a message. Each then has
+two views: "follows" for free, and "leads" with a debt of one timer. With one timer left, we check three of the four
+choices. Only with two timers do we check the choice in which both lead.
+
 A view between two transitions is *resting*. But a transition may have several steps, such as before and after a quick
 sync, and a run records the variables after each step. A view within a transition is *passing*. No other node moves
 meanwhile, so a choice has at most one passing view.
@@ -69,8 +73,9 @@ class SearchWithInvariants(ExhaustiveSearch):
         super().__init__(memo, operations, bounds)
         scope = memo.model.scope
         self._invariants = scope.pattern.invariants_by_name
-        self._shown = [scope.nodes.index(node) for node in scope.info.vocabulary.nodes_with_variables]
-        self._views: dict[object, _Views] = {}
+        self._nodes_with_variables = [scope.nodes.index(node) for node in scope.info.vocabulary.nodes_with_variables]
+        self._views: dict[object, _Views] = {}  # By the `_situation` of a node. `_explore_node` fills this in.
+        # Caches `_find`, by its arguments.
         self._findings: dict[tuple[tuple[_Views, ...], Cost], dict[frozenset[str], Choice]] = {}
         self._broken_by = cache(self._evaluate)
         self._decode = cache(lambda variables: Variables(msgspec.json.decode(variables)))
@@ -83,7 +88,7 @@ class SearchWithInvariants(ExhaustiveSearch):
     def _successors(self, state: State) -> Work[list[State]]:
         """Return the successors as the base class does, and report the invariants that can break in this state."""
         successors = yield from super()._successors(state)
-        situations = [self._situation(state, node) for node in self._shown]
+        situations = [self._situation(state, node) for node in self._nodes_with_variables]
         # We need the views of every node. They are missing only if reduction 3 has skipped a node. We then lose
         # nothing, because the next state has all the views of this state.
         if all(situation in self._views for situation in situations):
@@ -97,8 +102,9 @@ class SearchWithInvariants(ExhaustiveSearch):
         return successors
 
     def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
+        """Explore a node as the base class does, and also store its views for `_successors`."""
         silent, ends_by_effect = yield from super()._explore_node(state, node)
-        if node in self._shown and (situation := self._situation(state, node)) not in self._views:
+        if node in self._nodes_with_variables and (situation := self._situation(state, node)) not in self._views:
             resting = frozenset(_resting_views(silent))
             passing = yield from self._passing_views(state, node, silent)
             self._views[situation] = _Views(resting, frozenset(passing) - resting)
@@ -137,7 +143,9 @@ class SearchWithInvariants(ExhaustiveSearch):
 
     def _evaluate(self, values: tuple[bytes, ...]) -> frozenset[str]:
         """Return the invariants that do not hold for these variables of the nodes."""
-        nodes = {self._nodes[node]: self._decode(each) for node, each in zip(self._shown, values, strict=True)}
+        nodes = {
+            self._nodes[node]: self._decode(each) for node, each in zip(self._nodes_with_variables, values, strict=True)
+        }
         self.passed.update(self._invariants)
         return frozenset(name for name, invariant in self._invariants.items() if not holds(invariant, nodes))
 
@@ -150,7 +158,7 @@ class SearchWithInvariants(ExhaustiveSearch):
         candidates = list(last.candidates)
         backwards: Trace = []
         ending: Trace = []
-        for node, view in zip(self._shown, choice, strict=True):
+        for node, view in zip(self._nodes_with_variables, choice, strict=True):
             silent, _ = yield from self._explore_node(last, node)
             candidate = _resting_views(silent).get(view)
             if candidate is None:

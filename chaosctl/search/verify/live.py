@@ -60,10 +60,10 @@ class LiveRun:
 
     def __enter__(self) -> Self:
         for request in self.scope.requests.values():
-            self._offer(decode_envelope(request.line), request.line, 0)
+            self._offer(decode_envelope(request.line), request.line, message_id=0)
         for machine in self.machines.values():
             machine.restart()
-            self._finish_syncs(machine, None)
+            self._finish_syncs(machine, limit=None)
         return self
 
     def __exit__(self, *_error: object) -> None:
@@ -86,6 +86,7 @@ class LiveRun:
         Before we fire a timer, we fire all timers of its node that are surely due before it.
         """
         machine = self.machines[step.node]
+        # A node that was cut off restarts before anything else happens, unless this "crash" step is that restart.
         restarts_last_node = step.kind == "crash" and self.steps and self.steps[-1].node == step.node
         if not restarts_last_node:
             self._restart_after_cut()
@@ -118,6 +119,8 @@ class LiveRun:
         step is then recorded without it. A slow sync from an earlier step goes on during a message or a timer.
         """
         is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
+        # To *arm* a point tells the node to crash there. A node that is down reaches no point, unless this step
+        # restarts it. A restart makes a new node, so `_apply` arms that one.
         is_armed = bool(step.crash_at) and (step.kind == "crash" or not machine.has_failed)
         if is_armed and step.kind != "crash":
             machine.node.incarnation.points.arm(_crash_point(step, machine.node.passes))
@@ -142,6 +145,7 @@ class LiveRun:
         """Record a line of a node. Return the line to deliver if it is a message to that node itself."""
         envelope = decode_envelope(line)
         is_for_client = envelope.dest in self.scope.requests
+        # An answer reaches its client at once. Like a report to the runner, it may then be an observation.
         if is_for_client:
             self._record_sent(envelope)
             self._record_arrival(self.log.message_count)
@@ -172,7 +176,7 @@ class LiveRun:
             machine.finish_sync()
         else:
             self.log.add(step.node, NodeObservation("crash"))
-            armed = [_crash_point(step, {})] if step.crash_at else []
+            armed = [_crash_point(step, earlier_passes={})] if step.crash_at else []
             machine.restart(*armed)
         return step
 
@@ -183,6 +187,7 @@ class LiveRun:
         """
         similar = self._by_link_and_type[step.sender, step.node, step.name]
         equal = [message for message in similar if message.step.body == step.body]
+        # We take the last candidate that may arrive: the `nth` of the equal messages, or else an earlier one.
         candidates = equal[: step.nth + 1] or [message for message in similar if not message.arrivals]
         deliverable = [message for message in candidates if self.may_arrive(message)]
         if not deliverable:
@@ -191,7 +196,7 @@ class LiveRun:
         if message.arrivals and not self.scope.may_duplicate(step.sender):
             return None
         machine.order.note_arrival(message.position)
-        if not message.id:
+        if not message.id:  # A client's request arrives for the first time, so its operation begins now.
             self.log.now_ns += STEP_NS
             self.log.add(step.node, NodeObservation("request", step.sender))
             message.line = self._record_sent(decode_envelope(message.line))
@@ -203,6 +208,7 @@ class LiveRun:
         return message.step
 
     def _finish_syncs(self, machine: Machine, limit: int | None) -> None:
+        """End the node's syncs, or only the first `limit` of them. The next sync then stays open, and is slow."""
         count = 0
         while machine.is_syncing and count != limit:
             count += 1
@@ -232,6 +238,7 @@ class LiveRun:
 
 
 def _crash_point(step: Step, earlier_passes: Mapping[str, int]) -> ArmedPoint:
+    """Return the point to arm. A step counts only its own passes of the point, but a node counts from its start."""
     return ArmedPoint(step.crash_at, earlier_passes.get(step.crash_at, 0) + step.crash_pass, "crash")
 
 

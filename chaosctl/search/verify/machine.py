@@ -30,6 +30,7 @@ MAX_SYNCS_IN_A_ROW = 100
 """If one input makes a node write more lines or sync more often than this, we assume that it is in an endless loop."""
 
 MAX_TIMER_S = 1e6
+"""The most that one timer moves the clock, about 12 days. A longer timer can still fire."""
 
 
 class Machine:
@@ -39,6 +40,7 @@ class Machine:
     scheduler_class = Stepper
     node: Node
     after_step: Callable[[], None] | None = None
+    """Called each time that a task of the node has run. The model reads the node's variables then."""
 
     def __init__(self, scope: BoundedSystem, name: str, settings: Settings) -> None:
         self.scope = scope
@@ -46,9 +48,10 @@ class Machine:
         self.disk = self
         self.scheduler = Stepper(self.note_timer)
         self.durable: dict[str, bytes] = {}
+        """The content of the disk, which survives a crash."""
         self.sync_waiters = ParkingLot()
         self.order = LinkOrder(scope)
-        self.incarnation = -1
+        self.incarnation = -1  # Not started yet. The first `restart` makes it 0.
         self.has_failed = False
         """Whether an exception, or a crash at a point, has ended the node."""
         self.is_cut_off = False
@@ -140,12 +143,13 @@ class Machine:
             raise CannotVerify(f"{self.name} sent {MAX_LINES_IN_A_ROW:,} messages and events without waiting.")
 
     def is_drained(self) -> bool:
+        """Return True, because a crash here loses no line that the node has transmitted."""
         return True
 
     async def crash(self, why: str) -> None:  # noqa: ARG002 - no sync fails, so it is an armed point.
         self.has_failed = self.is_cut_off = True
         self.scheduler.close()
-        await ParkingLot().park()
+        await ParkingLot().park()  # Nobody can wake it, so this call never returns.
 
     def recall_points(self) -> Mapping[str, int]:
         return {}

@@ -103,6 +103,7 @@ class NodeState:
         self.timers = tuple(function for function, _ in machine.timers())
         """The function that waits for each timer."""
         self.wait_count = len(machine.scheduler.timers)
+        """The number of all timers, including the endless ones that `timers` leaves out."""
         self.variables = machine.variables
         self.reactions: dict[Input, Reaction] = {}
 
@@ -144,7 +145,7 @@ def passing_variables(state: NodeState, inputs: tuple[Input, ...]) -> set[bytes]
     before = state.variables
     passed: set[bytes] = set()
     for taken, following in with_following(inputs):
-        if taken > FIRST_POINT:
+        if taken > FIRST_POINT:  # A real input, and not the mark of a crash at a point.
             reaction = state.reactions[taken]
             state = reaction.after
             if following > FIRST_POINT:
@@ -162,9 +163,11 @@ class StateSpace:
         """All known messages. A message's index here is its number, and the requests of the clients come first."""
         self.inboxes = dict.fromkeys(scope.nodes, 0)
         self.outboxes = dict.fromkeys([*scope.nodes, *scope.requests], 0)
+        """The sets of the known messages to each node, and from each node or client."""
         self.arrives_once = 0
         """The messages that the network never duplicates."""
         self.draws_numbers = False
+        """Whether any role has used its random generator."""
         self.unstarted = {node: self._unstarted(node, has_clock=False) for node in scope.nodes}
         """The state of each node before its first start.
 
@@ -189,6 +192,7 @@ class StateSpace:
         if taken != RESTART:
             state.reactions[taken] = self._try(state, taken)
         else:
+            # A restart depends only on what survives the crash, so states that agree in that share one reaction.
             if state.lasting not in self._restarts:
                 self._restarts[state.lasting] = self._try(state, taken)
             state.reactions[taken] = self._restarts[state.lasting]
@@ -224,7 +228,7 @@ class StateSpace:
         self._last_used = None
 
     def _unstarted(self, node: str, *, has_clock: bool) -> NodeState:
-        return NodeState(ModelMachine(self, node, has_clock=has_clock), b"", None, ())
+        return NodeState(ModelMachine(self, node, has_clock=has_clock), key=b"", origin=None, inputs=())
 
     def _try(self, state: NodeState, taken: Input) -> Reaction:
         """Run the node's code for an input in this state, and return its reaction.
@@ -241,11 +245,14 @@ class StateSpace:
         if key not in self._states:
             self._states[key] = NodeState(machine, key, state.origin, (*state.inputs, taken))
         self._last_used = self._states[key], machine
-        is_silent = not messages and not observations and machine.shown <= {state.variables}
+        # The variables must not have changed even for a moment, because an invariant could break then.
+        is_silent = not messages and not observations and machine.variables_seen <= {state.variables}
         only_ends_a_task = is_silent and key == without_timer
         numbers = tuple(map(self._number_of, messages))
         points = tuple(machine.points)
-        return Reaction(self._states[key], numbers, tuple(observations), only_ends_a_task, points, machine.shown)
+        return Reaction(
+            self._states[key], numbers, tuple(observations), only_ends_a_task, points, machine.variables_seen
+        )
 
     def _machine_in(self, wanted: NodeState) -> "ModelMachine":
         """Return a machine whose node is in this state, by starting a node and repeating the inputs that lead there.
@@ -267,6 +274,7 @@ class StateSpace:
         return machine
 
     def _require_same_waits(self, machine: Machine, before: NodeState, taken: Input) -> None:
+        """Raise CannotVerify unless the machine now waits for its disk, and for as many timers, as we have learned."""
         expected = before.reactions[taken].after
         if machine.is_syncing != expected.is_syncing or len(machine.scheduler.timers) != expected.wait_count:
             raise self._hidden_state(before, taken)
@@ -400,7 +408,7 @@ class ModelMachine(Machine):
         self._observations: list[NodeObservation] = []
         self.variables = b""
         """The node's variables as JSON. Empty while the node is starting, or if the pattern has no invariants."""
-        self.shown: frozenset[bytes] = frozenset()
+        self.variables_seen: frozenset[bytes] = frozenset()
         """Every value that `variables` had during the last input."""
         if model.scope.pattern.invariants:
             self.after_step = self._note_variables
@@ -410,10 +418,11 @@ class ModelMachine(Machine):
         self._messages = []
         self._observations = []
         self.points = []
-        self.shown = frozenset()
+        self.variables_seen = frozenset()
         if taken == RESTART:
-            if self.incarnation >= 0:
+            if self.incarnation >= 0:  # The first start follows no crash.
                 self._observations.append(NodeObservation("crash"))
+            # The node reports each point that it passes, and `route` collects those reports in `points`.
             armed = [ArmedPoint(EVERY_POINT, EVERY_PASS, "report")] if self.scope.limits.crashes else []
             self.restart(*armed)
         elif taken == SYNC:
@@ -482,9 +491,10 @@ class ModelMachine(Machine):
             self.variables = b""
             return
         self.variables = encode({name: Raw(each) for name, each in variables.items()})
-        self.shown |= {self.variables}
+        self.variables_seen |= {self.variables}
 
     def _with_audit_id(self, line: bytes) -> bytes:
+        """During an audit, give a message a new ID in place of the 0 that stands for a left-out ID."""
         if self._message_ids is None or decode_header(decode_envelope(line).body).msg_id != 0:
             return line
         return line.replace(b'"msg_id":0', b'"msg_id":%d' % next(self._message_ids), 1)

@@ -39,6 +39,7 @@ _RUNNER_EVENTS: dict[str, tuple[type[RunnerEvent], ...]] = {
     "ready": (Ready,),
     "exception": (Died,),
 }
+"""The events that the runner of an ordinary run would record for each of these kinds of observation."""
 
 _decode_event = msgspec.json.Decoder(EventReport).decode
 
@@ -98,7 +99,7 @@ class RunLog:
             self._waiting_clients[name] = sender
             invocation = self._scope.requests[name].invocation
             self._operations.record_invocation(sender, node, invocation, self.now_ns, home="", region="")
-        elif kind == "answer" and name in self._waiting_clients:
+        elif kind == "answer" and name in self._waiting_clients:  # Only the first answer counts.
             self._end(name, outcome_of(self._workload, self._scope.requests[name].invocation, decode_object(body)))
         elif kind == "crash":
             self._record_crash(node)
@@ -174,8 +175,9 @@ class Reads(NamedTuple):
             return "operations" in self.logs
         if "events" in self.logs or (kind == "crash" and "faults" in self.logs):
             return True
+        # Each tuple stands for `EventName(name, from_runner)`, and is faster to make.
         if kind == "event":
-            return (observation.name, False) in self.names  # An `EventName`. A plain tuple is faster to make.
+            return (observation.name, False) in self.names
         return any((event.event_name(), True) in self.names for event in _RUNNER_EVENTS[kind])
 
 
@@ -207,6 +209,7 @@ class Judge:
     def judge(self, rows: Recording, *, has_messages: bool) -> CheckVerdicts:
         """Return what the checks say. Raises the exception of a check that the user wrote."""
         recording = _WatchedRecording(rows.info, rows.operations, rows.events, rows.faults, rows.messages)
+        # Both sets belong to the recording, and grow as the checks below read it.
         asked_for = names_read(recording)
         logs_read = recording.logs_read
         # `names_read` has read the events to index them, which must not count as a read by a check.
@@ -217,10 +220,12 @@ class Judge:
             for name in names:
                 result = run_check(name, self.checks[name], recording, partial(self.misfits.setdefault, name))
                 if "messages" in logs_read:
-                    logs_read.remove("messages")
+                    logs_read.remove("messages")  # So that we see whether the next check reads them too.
                     self.message_readers.add(name)
                 if name in self.message_readers and not has_messages:
                     continue
+                # `counts` says how much a check has compared, such as {"reads": 0}. We trust a check that counts
+                # nothing.
                 has_compared = not result.counts or any(result.counts.values())
                 if result.result is Verdict.FAIL and not result.overdue:  # What is overdue may still happen.
                     violated.add(name)

@@ -107,6 +107,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
     disk_errors = DiskErrors(data_folder, output.report_disk_error)
     clock = WallClock(data_folder, output.report_wrong_clock) if instructions.has_clock_fault else None
     files = FileWatcher(data_folder, settings.armed, output.tell_runner, is_restart=not is_first_start)
+    # Only a run that crashes the node at a file call filters all the calls that the `FileWatcher` needs.
     sees_file_steps = disk.calls >= STEP_CALLS
     interceptors = (files, disk_errors) if sees_file_steps else (disk_errors,)
     guard = ProcessGuard(
@@ -116,6 +117,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
         guard.run(driver.run_once_programs)
         output.report_step("once")
 
+    # List the files first, because `commands` may write configuration files, which a fault must not damage.
     old_files = data_files(data_folder) if settings.damages else {}
     if commands := driver.commands():  # There are none if the user runs the service, and gives only its `endpoints`.
         _wait_for_free_ports(instructions)
@@ -162,7 +164,7 @@ def _damage_file(data_folder: Path, old_files: dict[str, int], damage: FileDamag
     names = [name for name, written_ns in data_files(data_folder).items() if old_files.get(name) == written_ns]
     try:
         if not damage_file(data_folder, names, damage, output.report_damage):
-            output.report_damage(None, 0)
+            output.report_damage(file=None, offset=0)  # Tell the runner that nothing was damaged.
     except OSError as error:
         abort_run(f"cannot damage a file: {error}")
 
@@ -301,7 +303,7 @@ def _watch_leader(driver: SystemDriver, output: _Output) -> NoReturn:
         asked_ns = time.monotonic_ns()
         try:
             term = driver.term_led()
-            if term and term != last_term:
+            if term and term != last_term:  # A leader without terms answers 0, which needs no second look.
                 # Ask again before we believe in a new term. Few programs read their role and their term at the same
                 # instant, so a node that is just changing its role may name the term of another leader, which would
                 # look like a violation.
@@ -366,6 +368,7 @@ class _Output:
         self._send(RUNNER, body)
 
     def report_step(self, step: str) -> None:
+        """Report that "once" or "setup" is done. After a restart, `Settings.finished_steps` lists these names."""
         self._send(RUNNER, {"type": "step_done", "step": step})
 
     def report_not_ready(self, status: int) -> None:

@@ -59,6 +59,7 @@ class FileWatcher:
         is_restart: bool,
     ) -> None:
         self.phase = RECOVERY if is_restart else ""
+        """RECOVERY, STOP, or "" during ordinary work. The adapter updates it, and it is a part of each point's name."""
         self._folder = os.path.realpath(data_folder)
         self._send = send
         self._lock = threading.Lock()
@@ -96,6 +97,7 @@ class FileWatcher:
 
         step = found._replace(path=mask(found.path), new_path=mask(found.new_path), phase=self.phase)
         with self._lock:
+            # A sync that a power cut could tear counts as two steps: a made-up call "tear", and the sync itself.
             if self._may_tear(step) and self._hold_if_due(step._replace(call="tear"), filter_fd, call):
                 return True
             if self._hold_if_due(step, filter_fd, call):
@@ -109,7 +111,7 @@ class FileWatcher:
         for armed, side in self._due_points(step):
             if armed.action != "crash":
                 self._report_point(armed, step, side)
-            elif not self._is_holding:
+            elif not self._is_holding:  # Otherwise an earlier point is about to crash the node.
                 self._is_holding = True
                 threading.Timer(HOLD_S, self._stop_at, (armed, step, side, filter_fd, call)).start()
                 return True
@@ -119,8 +121,10 @@ class FileWatcher:
         """Track the size of the step's file, and return whether a power cut at this step could tear an append.
 
         An append is *torn* if only its first blocks survive. So the step must be the sync of an append that crosses a
-        block boundary.
+        block boundary. For example, a log has 4,000 bytes before its first write, and 4,200 at the next sync. With
+        blocks of 4,096 bytes, a power cut may keep only 96 of the new bytes.
         """
+        # Any step but a write ends the tracking. A write has not happened yet, so `size` is the size before it.
         synced_size = self._synced_sizes.pop(step.path, None)
         try:
             size = os.stat(os.path.join(self._folder, step.path)).st_size
@@ -173,7 +177,7 @@ class FileWatcher:
             if step.call == "tear":
                 note_tail(Path(self._folder), step.path)
             if side == "post":
-                answer(filter_fd, call)
+                answer(filter_fd, call)  # A second answer does nothing.
                 _wait_until_stopped(call.thread_id)
                 self._remember(step)
             self._report_point(armed, step, side)
@@ -214,6 +218,7 @@ class FileWatcher:
     def _report_point(self, armed: ArmedPoint, step: FileStep, side: str) -> None:
         calls = [f"{each.text} ({count} times)" if count > 1 else each.text for each, count in self._last_calls]
         report = {"type": "point_reached", "point": step.point(side), "nth": armed.nth, "action": armed.action}
+        # The runner finds the fault by what it has armed: the name, which may have wildcards, and its `nth`.
         self._send(report | {"armed": armed.nth, "wildcard": armed.name, "file_calls": calls})
 
     def _report_unseen(self, writes: UnseenWrites) -> None:

@@ -2,7 +2,8 @@
 
 A private network does not suffice: not every run has one, and it does not hide Unix sockets. So a *filter* in the
 kernel holds each `connect` call of a program until its adapter has looked at the destination and *answered* the call. A
-connection to an outside server never begins, and the run stops.
+connection to an outside server never begins, and the run stops. A `Destination` is an `Address` with a host and a port,
+or a text: the path of a Unix socket, or "@name" for an abstract socket, which has no file.
 
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
@@ -138,6 +139,7 @@ class ProcessGuard:
         try:
             filter_fd = self._starter.submit(filter_this_thread, calls).result()
         except OSError as error:
+            # Polling can replace the filter only for connections. Faults of disks and clocks cannot do without it.
             if disk or clock or not boundary:
                 abort(f"cannot watch the system calls of the program: {error}")
             self._start_thread(self._poll, boundary.ports)
@@ -153,6 +155,7 @@ class ProcessGuard:
             self._start_thread(disk.release_forever, filter_fd)
 
     def run(self, start: Callable[[], T]) -> T:
+        """Call `start` in the filtered thread, if there is one, so that its processes inherit the filter."""
         return self._starter.submit(start).result() if self._starter else start()
 
     def _start_thread(self, watch: Callable[..., None], *arguments: object) -> None:
@@ -218,10 +221,12 @@ class Destinations:
             return True
         if isinstance(destination, str):
             return bool(SYSTEM_SOCKETS.match(destination))
+        # Every program may look up names.
         if destination.port == DNS_PORT:
             return True
         if _is_local(destination.host):
             return destination.port in self._boundary.ports
+        # From a private network, no other machine can be reached.
         return self._boundary.has_private_network
 
     def _accept(self, destination: Destination) -> bool:
@@ -229,7 +234,9 @@ class Destinations:
 
         An accepted destination is remembered, so that `is_harmless` knows it the next time.
         """
-        if not _is_bound(destination, [os.getpid(), *descendants(os.getpid())]):
+        is_own_socket = _is_bound(destination, [os.getpid(), *descendants(os.getpid())])
+        if not is_own_socket:
+            # In a private network, only the experiment can listen on a port. Unix sockets are still shared.
             is_private = isinstance(destination, Address) and self._boundary.has_private_network
             if is_private or _is_bound(destination, _pids_of_all_nodes()):
                 if self._boundary.reports_peers:
@@ -296,7 +303,7 @@ def _answers_from_outside(destination: Destination) -> bool:
         with socket.socket(socket.AF_UNIX) as probe:
             probe.settimeout(PROBE_TIMEOUT_S)
             probe.connect(_short_name(destination))
-            pid = 0
+            pid = 0  # An unknown listener counts as outside.
             if sys.platform == "linux":
                 (pid,) = struct.unpack("i", probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4))
             return pid not in _pids_of_all_nodes()
@@ -333,6 +340,7 @@ def _pids_of_all_nodes() -> Iterator[int]:
     for process in psutil.process_iter(["cmdline", "environ"]):
         if process.info["cmdline"] == own_command:
             yield from descendants(process.pid)
+        # A daemon may have left our process tree, but it has inherited the variables that mark it as ours.
         elif variables <= (process.info["environ"] or {}).items():
             yield process.pid
 
@@ -350,8 +358,10 @@ def _open_connections(known_ports: frozenset[int]) -> Iterator[Destination]:
     connections = list(connections_of(pids))
     served_ports = known_ports | {each.local_port for each in connections if each.status == psutil.CONN_LISTEN}
     for each in connections:
+        # A connection whose local port is served has come in, and we want only the outgoing ones.
         if each.status == psutil.CONN_ESTABLISHED and each.local_port not in served_ports:
             yield Address(each.remote_host, each.remote_port)
+    # The client's end of a Unix socket has no name of its own.
     yield from (remote for local, remote in _unix_sockets(pids) if remote and not local)
 
 

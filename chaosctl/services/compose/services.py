@@ -63,6 +63,7 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     if own_tables and own_tables.keys() <= containers.keys():
         return
 
+    # The user has given the Compose file in place of an experiment, and nothing says which requests to send.
     if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not own_tables:
         command = f"chaosctl explore {shell_argument(diagnostics.file)} -- pytest tests/test_checkout.py"
         raise BadInput(f"{diagnostics.file}: needs a test of yours that sends requests to $BASE_URL, as in: {command}")
@@ -135,6 +136,7 @@ def _note_remote_volumes(services: dict[str, ComposeService], project: ComposePr
         for volume in service.volumes:
             name = volume.get("source")
             definition = project.settings.get("volumes", {}).get(name) or {}
+            # A "tmpfs" device always starts empty, so it counts as no device.
             has_device = definition.get("driver_opts", {}).get("device", "tmpfs") != "tmpfs"
             if has_device or definition.get("driver", "local") != "local":
                 progress.warn(f'The volume "{name}" starts empty: chaosctl does not use its driver or device.')
@@ -231,6 +233,7 @@ def _derive_table(service: ComposeService, services: dict[str, ComposeService], 
     elif not (service.published_ports or service.settings.get("restart") in ("always", "unless-stopped")):
         # Nothing shows that this program keeps running. It may be a migration, which only its first start will tell.
         table["container"]["may_finish"] = True
+    # Such a Redis acknowledges writes from memory, and saves only snapshots.
     if kind == "redis" and not has_append_only_file(service):
         table["options"] = {"sync": "default"}
     if re.search(STUB_IMAGES, image_of(service).name):
@@ -246,6 +249,7 @@ def _merge(derived: TomlTable, own: TomlTable) -> TomlTable:
     With `kind = ""`, the user says that the service is not a server, so the result has no `kind`.
     """
     own = {key: value for key, value in own.items() if key != "container"}
+    # The user has said what the service is, so its first start need not tell. This changes `derived` in place.
     if own.keys() & {"once", "kind"}:
         derived["container"].pop("may_finish", None)
     has_other_kind = "kind" in own and own["kind"] != derived.get("kind")
@@ -263,6 +267,7 @@ def _time_until_unhealthy_s(service: ComposeService) -> float:
     def seconds(text: str) -> float:
         return sum(parse_duration(part) for part in re.findall(r"[\d.]+(?:h|ms|m|s)", text))  # Such as "1m30s".
 
+    # 3 retries and 30 s are Docker's defaults.
     retries: int = check.get("retries", 3)
     return seconds(check.get("start_period", "")) + retries * seconds(check.get("interval", "30s"))
 
@@ -326,6 +331,7 @@ def _add_http_addresses(
         if any(table.get(key) for key in ("operations", "setup", "entry")) and len(addresses) == 1:
             table.setdefault("ready", addresses[0])
     programs = programs_among(tables)
+    # Decide this before the next loop adds more `ready` keys, which do not make a service the entry.
     has_entry = any({"operations", "ready", "entry"} & tables[name].keys() for name in programs)
 
     # The workload may address a service itself, with a placeholder such as {api:8080}.

@@ -1,7 +1,8 @@
 """Builds or pulls the images that the engine lacks for a run. Raises RunError, or the engine's OSError.
 
 A service with `build` gets a tag of our own, so that the user's images stay as they are. The tag contains the *recipe*,
-a digest of the build settings, so services with the same `build` share one image.
+a digest of the build settings, so services with the same `build` share one image. A tag has the form OWNER:RECIPE,
+where the *owner* is the process of chaosctl that will remove it (cleanup.py).
 
 Concurrent runs share the image too. One run builds it, and the others wait and then add their own tags. The engine
 removes the image when its last tag is removed. A run adopts an image only if the build began after the user started the
@@ -29,9 +30,13 @@ from chaosctl.support import progress
 from chaosctl.support.errors import RunError
 
 ANCHOR_IMAGE = "python:3-alpine"
-"""The image for the containers that run anchor.py. We pull it only if the engine has no recent image of Python."""
+"""The image for the containers that hold each node's network (anchor.py).
+
+We pull it only if the engine has no recent image of Python.
+"""
 
 RECENT_PYTHON = r"python:(3\.(9|\d\d)|3$|3-|latest|slim|alpine)"
+"""Matches the tags of Python 3.9 or newer, and the tags without a minor version, such as `python:slim`."""
 
 RECIPE_LABEL = "chaosctl.recipe"
 """The label in which an image has its recipe and, after a space, the time at which its build began."""
@@ -99,7 +104,7 @@ async def _build_lock(builder: ComposeService) -> AsyncIterator[None]:
     """
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as lock:
         with progress.step(f"Waiting for another run to build {builder.name}"):
-            while not lock.getsockname():
+            while not lock.getsockname():  # It has no name until `bind` succeeds.
                 try:
                     lock.bind(f"\0chaosctl-build-{_recipe_of(builder)}")
                 except OSError:
@@ -112,6 +117,7 @@ def _adopt_image(engine: Engine, owner: Owner, recipe: str) -> bool:
     for image in engine.images(filters={"label": RECIPE_LABEL}):
         its_recipe, _, began = image["Labels"][RECIPE_LABEL].partition(" ")
         with suppress(OSError, ValueError):  # Its last owner may just have removed it.
+            # An image without a tag is left from an interrupted build.
             if its_recipe == recipe and tags_of(image) and float(began) >= _command_start_time():
                 return bool(engine.tag(image["Id"], owner.name, recipe))
     return False

@@ -3,7 +3,13 @@
 Such a step is a *chain* of faults at one node: perhaps an action, and then crashes. To *arm* a point means to have the
 node crash when it gets there. We arm each point before the preceding action begins, or before the node restarts from
 the preceding crash. So a crash can hit the middle of an action or of a recovery. Meanwhile clients write as fast as the
-system answers, because most programs take a snapshot after a number of writes.
+system answers, because most programs take a snapshot after a number of writes. For example, the chain "compaction,
+crash at the point A, crash at the point B of the recovery" runs in this order:
+
+    arm A, start the compaction, crash at A, arm B, restart, crash at B, restart
+
+A *clean stop* is a `Crash` with SIGTERM. The crashes of a chain have no timer, so a node stays down until we call
+`Schedule.end_hold`. `Schedule.withdraw` disarms a point that was not reached.
 
 Replicas repair what one of them has lost, and so would hide its bug. With `sole_copy`, they cannot:
 
@@ -101,20 +107,22 @@ class PointStep:
         for position, crash in enumerate(faults):
             before = faults[position - 1] if position else None
             later = faults[position + 1 :]
-            if not isinstance(crash, Crash) or (later and _is_hit_by(crash, later[0])):
+            if not isinstance(crash, Crash) or (later and _is_stop_interrupted_by(crash, later[0])):
                 # This is an action or a clean stop that the next crash interrupts. `_crash` starts it in the next
                 # round, after arming the point of that crash.
                 continue
             planned = await self._crash(crash, before, crashed, stops_next=any(map(is_clean_stop, later)))
-            if not planned.occurrence_count:
+            if not planned.occurrence_count:  # The node never reached the point.
                 break
             crashed = planned
             if lag and not absence:
+                # Exchange the witnesses for the laggards. A node that starts without its peers may give up, which
+                # is no failure until the witnesses have had time to return.
                 self._members.may_fail_to_start_until_ns = END_OF_TIME
                 absence = self._take_away(witnesses, f"{self.step.name}-with-sole-copy")
                 self.schedule.end_hold(lag)
-        self._workload.is_holding = True
-        self._clients.is_load_paused = False
+        self._workload.is_holding = True  # Now locks stay held too. The recovery ends the hold, as after any step.
+        self._clients.is_load_paused = False  # `_crash` may have paused it.
         await self._restart(crashed)
         if lag:  # The laggards are still down if the node never reached the point.
             self.schedule.end_hold(lag)
@@ -141,7 +149,7 @@ class PointStep:
         if stops_next and not crash.file_point:  # A request after the restart could repair what the stop would lose.
             self._clients.is_load_paused = True
             await self._clients.finish_earlier_operations()
-        if is_clean_stop(crash) or crash.file_point.startswith(STOP):
+        if is_clean_stop(crash) or crash.file_point.startswith(STOP):  # Only a node that is up can be stopped.
             await self._restart(crashed)
             await self._clock.wait_while(self._members.is_any_starting, timeout_ns=self._members.init_timeout_ns)
             return await self._stop(crash, before)
@@ -172,7 +180,7 @@ class PointStep:
     async def _stop(self, crash: Crash, before: FaultTable | None) -> PlannedFault:
         """Apply a clean stop, or a crash at a point within the clean stop `before` it. Return when the node is down."""
         planned = self.schedule.add(crash, has_timer=False)
-        stop = self.schedule.add(before, has_timer=False) if before and _is_hit_by(before, crash) else None
+        stop = self.schedule.add(before, has_timer=False) if before and _is_stop_interrupted_by(before, crash) else None
         members = [self._members.by_name[node] for node in self.schedule.resolve(crash.target or [])]
         self._journal.activity.wait_for("the node to stop")
         await self._clock.wait_while(lambda: any(member.is_exiting for member in members))  # `kill_after` bounds this.
@@ -182,6 +190,7 @@ class PointStep:
         return planned
 
     async def _restart(self, crashed: PlannedFault | None) -> None:
+        """If the node is still down after `crashed`, wait for the length of that crash, and then start the node."""
         if crashed and crashed.active_count:
             length = crashed.fault.length()
             await self._clock.sleep(to_ns(length.high) if length else 0)
@@ -247,6 +256,6 @@ class PointStep:
             await self.recovery.read_back(self._clock.now_ns() + MAX_RETURN_NS)
 
 
-def _is_hit_by(fault: FaultTable, crash: FaultTable) -> bool:
+def _is_stop_interrupted_by(fault: FaultTable, crash: FaultTable) -> bool:
     """Return whether a fault is a clean stop, within which the crash has its point."""
     return is_clean_stop(fault) and crash.file_point.startswith(STOP)

@@ -32,6 +32,7 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
     reasons: dict[str, str] = {}
     for promise, steps in _EXCLUDED_BY_PROMISE.items():
         if promise in promises:
+            # This may replace the reasons of "no-fsync", whose steps "no-durability" excludes too.
             reasons = dict.fromkeys(steps, f'the file says promise = "{promise}"')
     if system.is_single_service and len(system.node_names()) == 1:
         reasons = dict.fromkeys(("reset", "delay", "partition", "half-open"), "there is only one node") | reasons
@@ -60,10 +61,12 @@ def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> l
     tried = {fault.kind for fault in experiment.faults}
     if any(isinstance(fault, Crash) and fault.disk == POWER_CUT for fault in experiment.faults):
         tried.add("power-cut")
-    meaningless = {"stall", "disconnect", "command", "operator", "disk"}
-    if not experiment.has_labels:
-        meaningless.add("status")
-    kinds = [kind for kind in (*FAULTS, "power-cut") if kind not in {*tried, *left_out, *meaningless}]
+    unlisted = {"stall", "disconnect"}  # They apply only to patterns.
+    unlisted |= {"command", "operator"}  # They run what the user declares.
+    unlisted.add("disk")  # It is listed below, in parts, because the plan's disk faults only hold syncs.
+    if not experiment.has_labels:  # Then chaosctl sees no single request that it could answer with an error.
+        unlisted.add("status")
+    kinds = [kind for kind in (*FAULTS, "power-cut") if kind not in {*tried, *left_out, *unlisted}]
     kinds += ["slow disks", "disk errors", "damaged files"]
     if not any(map(is_clean_stop, experiment.faults)):
         kinds.append("SIGTERM")
@@ -75,6 +78,8 @@ def nodes_of_last_power_cut(experiment: ServiceExperiment) -> list[str]:
 
     A service with the promise "no-fsync" may lose recent writes, so the default plan spares it the usual power cuts.
     But it must still be able to start after a power cut. We test that at the very end, when no check sees the loss.
+    The promise "no-power-safety" waives even that start. Only the default plan has this test, and not a run with the
+    user's own faults, with drawn faults, or with crash points.
     """
     promises = experiment.expect.promises
     system = experiment.system

@@ -61,13 +61,15 @@ class _Signs:
     ) -> None:
         self._loopback = loopback
         self._resources = resources
+        # The outside address of each declared port, by node and port. A program may bind its inside or its outside
+        # port, so both are keys.
         self._outside_addresses: dict[tuple[str, int], Address] = {}
         for (node, _number), mapping in mappings.items():
-            for address in mapping:
+            for address in (mapping.inside, mapping.outside):
                 self._outside_addresses[node, split_address(address).port] = split_address(mapping.outside)
         self._ephemeral_ports = ephemeral_ports()
         self._previous_sockets: set[_NodeSocket] = set()
-        self._own_sockets: dict[Address | None, socket.socket] = {}
+        self._own_sockets: dict[Address | None, socket.socket] = {}  # See `_receive`. None is the raw socket.
 
     def among(self, sockets: set[_NodeSocket]) -> list[UdpUse]:
         """Return a `UdpUse` for each of these sockets at which a node seems to receive UDP.
@@ -91,11 +93,12 @@ class _Signs:
         """Return the sender's and the receiver's port of each socket, and of each new datagram that we can see."""
         flows = {(each.port, each.remote_port) for each in sockets}
         nodes = {each.node for each in sockets}
-        if len(nodes) > 1:
-            flows |= {UDP_PORTS.unpack(head) for head in self._receive(None) if len(head) == UDP_PORTS.size}
+        if len(nodes) > 1:  # Otherwise no node has a socket from which it could reach another one.
+            flows |= {UDP_PORTS.unpack(head) for head in self._receive(address=None) if len(head) == UDP_PORTS.size}
         return flows
 
     def _seems_to_listen(self, node_socket: _NodeSocket) -> bool:
+        # A socket that is connected, or whose port the kernel has chosen, looks like that of a client.
         if node_socket.remote_port or node_socket.port in self._ephemeral_ports:
             return False
         # The socket must have been open at the previous poll too. Some DNS resolvers open a random port for each
@@ -111,7 +114,7 @@ class _Signs:
         to bind that address itself, as `{self}`.
         """
         heads: list[bytes] = []
-        with suppress(OSError):
+        with suppress(OSError):  # The loop below usually ends with BlockingIOError, when no datagram is left.
             if address not in self._own_sockets:
                 kind = socket.SOCK_DGRAM if address else socket.SOCK_RAW
                 own = self._loopback.new_socket(socket.AF_INET, kind, socket.IPPROTO_UDP)
@@ -125,11 +128,11 @@ class _Signs:
 
 def _read_table(loopback: Loopback, owners: SocketOwners) -> Iterator[set[_NodeSocket]]:
     """At each look, yield the UDP sockets of all nodes. Finding an owner is slow, so it is done once per socket."""
-    nodes: dict[int, str | None] = {}
+    nodes: dict[int, str | None] = {}  # The owner of each socket by its inode, or None if that is no node.
     while True:
         rows = {row.inode: row for row in parse_tcp_table(loopback.udp_table())}
         nodes |= owners.nodes_by_inode(rows.keys() - nodes.keys())
-        nodes = {inode: nodes.get(inode) for inode in rows}
+        nodes = {inode: nodes.get(inode) for inode in rows}  # Forget closed sockets, and remember foreign ones.
         sockets = set()
         for inode, row in rows.items():
             if node := nodes[inode]:

@@ -33,7 +33,9 @@ OFFSET_FILE = "clock-offset"
 """The name of the file with the clock's offset in nanoseconds. It lies beside the node's data folder."""
 
 POLL_S = 0.005
+
 MAX_ATTEMPTS = 200
+"""How often we try to reach a process that denies us access. With `POLL_S` between attempts, that takes a second."""
 
 REPEAT_S = 0.2
 """How often all processes get the offset again, since a process forked during a change may have the old offset."""
@@ -69,24 +71,25 @@ class WallClock:
         self._file = data_folder.with_name(OFFSET_FILE)
         self._offset_ns = self._read_offset()
         self._lock = threading.Lock()
-        self._waits: list[SystemCall] = []
+        self._held_futex_calls: list[SystemCall] = []
 
     def follow_forever(self, filter_fd: int, abort: Callable[[str], NoReturn]) -> None:
         """Keep all processes at the runner's offset."""
-        due_s = 0.0 if self._offset_ns else float("inf")
+        # A node that starts with an offset gets it at once. Otherwise there is nothing to repeat until it changes.
+        repeat_at_s = 0.0 if self._offset_ns else float("inf")
         while True:
             time.sleep(POLL_S)
             with self._lock:
                 offset_ns = self._read_offset()
-                if offset_ns != self._offset_ns or time.monotonic() > due_s:
+                if offset_ns != self._offset_ns or time.monotonic() > repeat_at_s:
                     self._offset_ns = offset_ns
-                    due_s = time.monotonic() + REPEAT_S
+                    repeat_at_s = time.monotonic() + REPEAT_S
                     if self._step_all(abort) and offset_ns:
                         self._report(offset_ns)
                 # Wake the futex calls that we hold. That is safe, because a futex may always wake for no reason. The
                 # thread checks its condition and calls again, and we then compare its deadline with the clock anew.
-                while self._waits:
-                    feign_success(filter_fd, self._waits.pop())
+                while self._held_futex_calls:
+                    feign_success(filter_fd, self._held_futex_calls.pop())
 
     def handle(self, filter_fd: int, call: SystemCall) -> None:
         """Answer one of CLOCK_CALLS."""
@@ -101,12 +104,16 @@ class WallClock:
         return answer(filter_fd, call)
 
     def _answer_with_offset(self, filter_fd: int, call: SystemCall, memory: int) -> None:
+        """Do the kernel's work for a call, but with the node's time.
+
+        `memory` is a descriptor of the caller's memory, and the arguments `deadline` and `result` are addresses in it.
+        """
         seconds, nanoseconds = divmod(time.time_ns() + self._offset_ns, NS_PER_S)
         now = (seconds, nanoseconds)
         match call.name, call.arguments:
             case "futex", [_, operation, _, deadline, *_] if operation & FUTEX_COMMAND_MASK == FUTEX_WAIT_BITSET:
                 if now < TIMESPEC.unpack(os.pread(memory, TIMESPEC.size, deadline)):
-                    self._waits.append(call)
+                    self._held_futex_calls.append(call)
                 else:
                     answer(filter_fd, call, errno.ETIMEDOUT)
             case "clock_gettime", [clock, result, *_] if clock & INT_MASK in vdso.WALL_CLOCKS:
@@ -116,7 +123,7 @@ class WallClock:
                 os.pwrite(memory, TIMESPEC.pack(seconds, nanoseconds // 1000), result)
                 feign_success(filter_fd, call)
             case "time", [result, *_]:
-                if result:
+                if result:  # time(NULL) only returns the time.
                     os.pwrite(memory, struct.pack("=q", seconds), result)
                 feign_success(filter_fd, call, seconds)
             case _:
@@ -142,7 +149,7 @@ class WallClock:
         """
         for _ in range(MAX_ATTEMPTS):
             try:
-                if Path(f"/proc/{pid}/cmdline").read_bytes():
+                if Path(f"/proc/{pid}/cmdline").read_bytes():  # A zombie has none, and needs no clock.
                     vdso.set_offset(pid, self._offset_ns)
                 return False
             except (FileNotFoundError, ProcessLookupError):

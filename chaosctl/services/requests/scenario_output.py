@@ -8,9 +8,12 @@ import re
 from collections.abc import Sequence
 
 MAX_LINES = 12
+"""The length of an excerpt."""
 LINES_ABOVE = 5
+"""How many lines of an excerpt come before the failure. There are more if the output ends soon after it."""
 MAX_LINE_CHARS = 400
 MAX_FURTHER_LINES = 3
+"""How many lines below the failure `failed_assertion` may add to it."""
 
 _FIRST = 0
 _LAST = -1
@@ -22,10 +25,10 @@ _FAILURES = [
     # unittest, Mocha, Vitest, JUnit, Newman
     (r"^\s*(?:[0-9]+\. +)?([\w.]*Assertion\w*(?: \[\w+\])?[: ] *\S.*)", _FIRST),
     (r"^\s*(\w+_test\.go:[0-9]+:.*|Failure/Error:.*|error: Assert.*|✗ .*)", _FIRST),  # Go, RSpec, Hurl, k6
-    (r"^\s*([\w.]*(?:Error|Exception): .*)", _LAST),
+    (r"^\s*([\w.]*(?:Error|Exception): .*)", _LAST),  # Any exception, such as "KeyError: 'id'".
     (r"(?i)^(?=\s*\S+ +\S)(.*(?:assert|error|expected).*)", _LAST),  # The statement above a bare "AssertionError".
-    (r"^\s*(not ok .*)", _FIRST),
-    (r"(.+)", _LAST),
+    (r"^\s*(not ok .*)", _FIRST),  # TAP without a message.
+    (r"(.+)", _LAST),  # Nothing is recognised, so take the last line.
 ]
 """The patterns for a line that states a failure, the most reliable pattern first.
 
@@ -34,8 +37,11 @@ If several lines match a pattern, `_FIRST` or `_LAST` says which of those lines 
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _NOISE = re.compile(r"^\s*(at .*:[0-9]+\)?( \{)?|.*\(node:.*|(duration_ms|failureType): .*|[-|^~ ]*)$")
+"""A line that says nothing about the failure: a stack frame, a note of Node.js, or a row of markers."""
 _VALUES = re.compile(r"(?i)^\s*(expected|received|got)\b[\w ]*:|actual value|\| +(actual|expected):")
+"""A line with one of the compared values, such as `Expected: 200` or `Received: 402`."""
 _END_OF_MESSAGE = re.compile(r"^\s*(code|name|stack|generatedMessage): |^\s*\.\.\.$")
+"""In TAP, the field after the message of an error, or the `...` that ends all fields."""
 
 
 def excerpt(output: str) -> list[str]:

@@ -34,6 +34,7 @@ STREAM_TYPES = (b"text/event-stream", b"application/x-ndjson")
 """In a body of these types, each line is a message."""
 
 _FIRST_WORD = re.compile(rb"[A-Z][A-Z/.01-]{0,19}")
+"""Matches a method or "HTTP/1.1", and any start of those, so that it can be tested after each byte."""
 _IDEMPOTENCY_HEADER = re.compile(rb"idempoten|-delivery$|^webhook-id$", re.IGNORECASE)
 _FIRST_LINE = re.compile(rb"[A-Z-]{1,20} \S+ HTTP/1\.[01]|HTTP/1\.[01] ")
 
@@ -74,14 +75,17 @@ class HttpParser:
             # Note the request before we read its body, because the server may answer without waiting for the body.
             self._unanswered.append(HttpRequest(method, meaning))
             check_table_size(self._unanswered, "unanswered requests")
+            # Have the proxy keep the headers back until the body is there, or the server could act before a fault hits.
+            # But a client that waits for "100 Continue" sends no body until the server has seen the headers.
             if not connection.they_are_waiting_for_100_continue:
                 stream.keep_together()
             body = yield from _read_body(stream, connection)
-            stream.end_message(replace(meaning, body=body, is_refusable=bool(self._unanswered)))
+            is_refusable = bool(self._unanswered)  # The proxy cannot refuse a request that the server has answered.
+            stream.end_message(replace(meaning, body=body, is_refusable=is_refusable))
 
     def read_server(self, stream: ByteStream) -> Parsing[None]:
         while True:
-            yield from stream.peek()
+            yield from stream.peek()  # Wait for a response to begin. Only then is its request sure to be known.
             # A server may send 408 unasked, before it closes an idle connection.
             request = self._unanswered.popleft() if self._unanswered else HttpRequest("GET", Meaning())
 
@@ -127,6 +131,7 @@ class HttpParser:
             # Such a body may end only when the connection closes. By then the proxy has forwarded all of it, and no
             # fault could hit it. So the message counts as complete after its headers.
             stream.end_message(answer)
+            # For a stream of events, this loop lasts as long as the connection.
             while headers.get(b"content-type", b"").startswith(STREAM_TYPES):
                 line = yield from stream.read_line()
                 stream.end_message(self._part_of(answer) if line.strip() else None)
@@ -147,7 +152,7 @@ class HttpParser:
             is_first = False
         while (yield from stream.read_line()).strip():  # Trailers.
             pass
-        stream.end_message(answer if is_first else None)
+        stream.end_message(answer if is_first else None)  # If there was no chunk, the answer ends only here.
 
     def _part_of(self, answer: Meaning) -> Meaning:
         label = f"part of {answer.label}" if answer.label else ""

@@ -41,7 +41,7 @@ class RedisParser:
     def __init__(self) -> None:
         self.database = 0
         """The number of the database that the client has selected."""
-        self._exchanges = count(1)
+        self._exchanges = count(1)  # An *exchange* is the number that a command shares with its reply.
         self._unanswered: deque[Meaning] = deque()
         self._transaction: _Transaction | None = None
         self._has_asked_to_subscribe = False
@@ -88,7 +88,7 @@ class RedisParser:
 
         if self._transaction is None:
             return _describe_command(command, next(self._exchanges))
-        self._transaction.add(_describe_command(command, exchange=0))
+        self._transaction.add(_describe_command(command, exchange=0))  # Only the EXEC gets a number.
         return Meaning()
 
     def _on_reply(self, reply: RedisValue) -> Meaning | None:
@@ -105,7 +105,7 @@ class RedisParser:
             return None
 
         is_push = reply.type_byte == PUSH or (is_array and self._is_subscribed and reply.verb != "PONG")
-        if is_push:
+        if is_push:  # Only a published message gets a label. Its verb is MESSAGE, PMESSAGE or SMESSAGE.
             if not reply.verb.endswith("MESSAGE"):
                 return None
             channel = reply.words[1]
@@ -129,7 +129,7 @@ class _Transaction:
     def add(self, command: Meaning) -> None:
         self.labels.add(command.label)
         self.may_write |= command.commits
-        if len(self.reads) + len(self.writes) < MAX_WORDS:
+        if len(self.reads) + len(self.writes) < MAX_WORDS:  # This bounds the memory of a huge transaction.
             self.reads |= command.reads
             self.writes |= command.writes
 
@@ -144,7 +144,7 @@ def _outcome_of(request: Meaning, reply: RedisValue) -> AnswerKind:
     if reply.type_byte in ERRORS:
         return AnswerKind.ERROR
     # A Lua array cannot hold nil. So when the script of a job queue finds no job, it returns an array of zeros. That
-    # counts as an empty answer, like the null of a BRPOP that found nothing.
+    # counts as an empty answer, like the null of a BRPOP that found nothing. Outside of an array, 0 is a value.
     nothing = {b"", b"0"} if reply.type_byte == ARRAY else {b""}
     if request.label.startswith("script") and nothing.issuperset(reply.words):
         return AnswerKind.EMPTY
@@ -208,6 +208,7 @@ def _describe_command(command: RedisValue, exchange: int) -> Meaning:
 
 
 def _keys_of(verb: str, arguments: list[bytes]) -> list[bytes]:
+    """Return the arguments that are keys. For `EVAL script 2 jobs done 30`, the count 2 selects `jobs` and `done`."""
     count_index = 1 if verb.startswith(_SCRIPT_VERBS) else _KEY_COUNT_INDEX_BY_COMMAND.get(verb)
     if count_index is not None:
         key_count = int(arguments[count_index])
@@ -290,7 +291,7 @@ def _read_value(stream: ByteStream) -> Parsing[RedisValue]:
         type_byte = line[:1]
         text = line[1:-2]  # Without the CRLF.
         if type_byte in SEQUENCES:
-            unread_values += max(int(text), 0)
+            unread_values += max(int(text), 0)  # A null array has the length -1.
         elif type_byte == MAP:
             unread_values += 2 * max(int(text), 0)
         elif type_byte in SIZED_STRINGS:

@@ -34,9 +34,11 @@ MAX_ADDRESS_BYTES = 256
 class PendingCommand(NamedTuple):
     """A command, or the content of a mail, that awaits the server's reply."""
 
-    verb: bytes = b""
+    starts_tls: bool = False
     recipient: str = ""
+    """The address in a RCPT command, which we forget if the server rejects it."""
     meaning: Meaning = Meaning()
+    """Only the content of a mail has a label."""
 
 
 class SmtpParser:
@@ -44,7 +46,7 @@ class SmtpParser:
 
     def __init__(self) -> None:
         self._unanswered: deque[PendingCommand] = deque()
-        self._exchanges = count(1)
+        self._exchanges = count(1)  # An *exchange* is the number that a mail shares with its reply.
         self._recipients: set[str] = set()
         self._content = bytearray()
         self._is_content_next = False
@@ -72,7 +74,7 @@ class SmtpParser:
             is_error = code.startswith(ERROR_CLASSES)
             if is_error:
                 self._recipients.discard(command.recipient)
-            elif command.verb == b"STARTTLS":
+            elif command.starts_tls:
                 raise Unreadable("TLS")
             self._is_content_next = code == START_CONTENT
             stream.end_message(command.meaning.answer(AnswerKind.ERROR if is_error else AnswerKind.OK))
@@ -105,7 +107,7 @@ class SmtpParser:
             if b"LAST" in arguments:
                 self._end_mail(stream)
                 return
-        self._end_command(stream, PendingCommand(verb if verb == b"STARTTLS" else b"", recipient))
+        self._end_command(stream, PendingCommand(starts_tls=verb == b"STARTTLS", recipient=recipient))
 
     def _read_content(self, stream: ByteStream) -> Parsing[None]:
         while (line := (yield from stream.read_line())) != b".\r\n":
@@ -150,7 +152,7 @@ def _describe_mail(recipients: list[str], content: bytes) -> bytes:
         mail = email.message_from_bytes(content, policy=email.policy.default)
         subject = str(mail.get("Subject", ""))
         text = "\n".join(part.get_content() for part in mail.walk() if part.get_content_maintype() == "text")
-    except Exception:
+    except Exception:  # If the mail cannot be decoded, take the raw text after its headers.
         subject = ""
         text = content.partition(b"\r\n\r\n")[2].decode(errors="replace")
     fields = {"to": recipients, "subject": subject, "text": text.replace("\r\n", "\n")[:MAX_BODY_BYTES]}

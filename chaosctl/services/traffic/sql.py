@@ -66,10 +66,12 @@ The text after this mark may still be part of a value, so reports must not show 
 _OTHER_VALUE = re.compile(r"(?:\$\?|(?:\b[xbn])?\?|\b[0-9]\w*|\b(?:true|false)\b)(?:[.?]|[0-9]\w*)*", re.IGNORECASE)
 """Matches the values that a dialect removes only in part or not at all, such as `1.5`, `0xff`, `$1` and `true`."""
 _REPEATED_VALUES = re.compile(r"(\?(?:::\w+)?)(?:, ?(?:\?|NULL\b)(?:::\w+)?){3,}")
+"""Matches four or more values in a row, such as `?, ?::int, NULL, ?`, and captures the first."""
 _LONG_LIST = re.compile(
     rf"\b(SELECT|SET|RETURNING|INTO \S+) ((?:(?! FROM | WHERE |[ (]VALUES\b|\bSELECT ).){{{MAX_LIST_CHARS},}})",
     re.IGNORECASE,
 )
+"""Captures a keyword such as SELECT, and the long list of columns between it and the next clause."""
 
 _NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
 _TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
@@ -105,7 +107,7 @@ def _without_value(match: re.Match[str]) -> str:
     text = match[0]
     if match["name"]:
         return text
-    if text[0] in "-/#":
+    if text[0] in "-/#":  # A comment.
         has_nested_comment = "/*" in text[2:]
         return _DOUBT if has_nested_comment else " "
     escaped_quote = "\\" + text[0]
@@ -133,7 +135,7 @@ def _scan(text: str) -> tuple[SqlStatement, ...]:
 def _abridged(text: str) -> str:
     """Return a statement as one short line. Lists of columns are cut first, because a condition or lock tells more."""
     text = mask_bytes(text.encode(), replacement=b"*").decode(errors="replace")
-    if len(text) > MAX_CACHED_LENGTH:
+    if len(text) > MAX_CACHED_LENGTH:  # Drop the middle of a huge statement, so that the patterns below stay cheap.
         half = MAX_CACHED_LENGTH // 2
         _cut_word, _, tail = text[-half:].partition(" ")
         text = f"{text[:half]} ... {tail}"
@@ -143,7 +145,7 @@ def _abridged(text: str) -> str:
     text = _REPEATED_VALUES.sub(r"\1, ...", text)
     if len(text) > MAX_TEXT_CHARS // 2:
         text = _LONG_LIST.sub(lambda found: f"{found[1]} {shorten(found[2], MAX_LIST_CHARS)}", text)
-    if len(text) > MAX_TEXT_CHARS:
+    if len(text) > MAX_TEXT_CHARS:  # Keep the start, and give a third of the room to the end, which has the condition.
         text = shorten(text, MAX_TEXT_CHARS * 2 // 3) + text[-MAX_TEXT_CHARS // 3 :]
     return text
 
@@ -195,10 +197,11 @@ def _describe_label_and_writes(tokens: list[str], words: list[str]) -> SqlStatem
     if verb in ("SELECT", "DECLARE", "("):
         return _describe_select(tokens, words)
     if verb in _WRITE_VERBS_WITH_TARGET:
-        return _describe_writes(tokens, [0])
+        return _describe_writes(tokens, verb_indexes=[0])
     if verb == "ROLLBACK" and "TO" in words:
         return SqlStatement("ROLLBACK TO SAVEPOINT")
     if label := _TWO_PHASE_LABELS.get(" ".join(words[:2])):
+        # `XA COMMIT ... ONE PHASE` skips the prepare, and so is a plain commit.
         return SqlStatement("COMMIT" if words[-2:] == ["ONE", "PHASE"] else label)
     return _describe_by_verb(verb)
 
@@ -311,7 +314,7 @@ class _Level:
         elif word == "JOIN" or (word == "FROM" and self.is_query and not _is_comparison(words, index)):
             self.lists_tables = True
             return words[index - 1] != "DELETE"  # The table after DELETE FROM counts as written, and not as read.
-        elif word in _WORDS_AFTER_TABLES and words[index - 1] != "MERGE":
+        elif word in _WORDS_AFTER_TABLES and words[index - 1] != "MERGE":  # The INTO of MERGE INTO ends no list.
             self.lists_tables = False
         is_using_table = word == "USING" and words[index + 1 : index + 2] != ["("]  # Not the columns of a join.
         return self.lists_tables and (word in (",", "STRAIGHT_JOIN") or is_using_table)
@@ -358,6 +361,7 @@ def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> SqlStatement
         rest = tokens[index + 1 : index + MAX_TOKENS_TO_TABLE]
         name = _clean_name(next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), ""))
         labels.add(f"{verb} {name}".rstrip())
+        # NOTIFY names a channel, and no table. A procedure stands for the unknown tables that it writes.
         if name and verb != "NOTIFY":
             tables.add(f"{name.lower()}()" if verb == "CALL" else name.lower())
     return SqlStatement(", ".join(labels.labels), may_write=True, writes=frozenset(tables))
@@ -399,7 +403,8 @@ class TransactionTracker:
     def execute(self, statements: Iterable[SqlStatement]) -> Meaning:
         """Return the meaning of a request with these statements."""
         if not self._is_open:
-            # All requests of a transaction share one number, which links a COMMIT to the request IDs in its writes.
+            # All requests of a transaction share one number, their *exchange*. It links a COMMIT to the request IDs in
+            # its writes.
             self._transaction_number += 1
         request_labels = LabelList()
         exchange = self._transaction_number
@@ -410,7 +415,7 @@ class TransactionTracker:
         for statement in statements:
             meaning = self._execute_one(statement)
             request_labels.add(meaning.label)
-            exchange = meaning.exchange or exchange
+            exchange = meaning.exchange or exchange  # Only the end of a two-phase commit brings its own number.
             commits |= meaning.commits
             reads |= statement.reads
             writes |= statement.writes
@@ -450,6 +455,6 @@ class TransactionTracker:
             return Meaning(writes.label_for(label), commits=True)
         if writes.labels:  # XA ROLLBACK also ends a branch that was never prepared.
             return Meaning(writes.label_for(label))
-        exchange = self._prepared_number
+        exchange = self._prepared_number  # This links the end of the branch to its writes.
         self._prepared_number = 0
         return Meaning(label, exchange, commits=True)

@@ -30,6 +30,10 @@ ENCRYPTION_REQUESTS = [TLS_REQUEST, GSS_REQUEST]
 TLS_ACCEPTED = b"S"
 
 _MYSQL_CAPABILITIES = re.compile(rb".%b[^\0]+\0.{13}(..)" % GREETING_START, re.DOTALL)
+"""Captures the two bytes of a greeting that have the bit for TLS.
+
+They follow the server's version, and 13 bytes with the ID of the connection and a part of the login's challenge.
+"""
 _STARTTLS = re.compile(rb"^(250[ -])STARTTLS", re.IGNORECASE | re.MULTILINE)
 
 
@@ -43,12 +47,14 @@ class TlsFilter:
         self.has_denied = False
         self._accepts = accepts
         self._session: _Session | None = None
+        # Whether no bytes have been passed on. A request that we decline does not count, because a client may ask for
+        # GSS encryption first, and then for TLS.
         self._is_new = True
         self._is_smtp = False
 
     def apply(self, data: bytes, *, from_client: bool) -> tuple[bytes, bytes]:
         """Return the bytes to pass on, and those to send back."""
-        if self._session:
+        if self._session:  # The server's bytes must stay readable for now. `for_client` encrypts them later.
             return self._session.decrypt(data) if from_client else (data, b"")
         if self._accepts and self._is_new and from_client and data == TLS_REQUEST:
             self._session = _Session()

@@ -214,6 +214,7 @@ class LeaderAgreed:
         members: set[str] = set()
         for event in events_of(recording, LeaderSeen):
             members.update(info.hosts_of(event.role))
+        # The nodes of a real service report no events. chaosctl polls them, and each one that has answered is a member.
         last_answers = {each.node: each for each in events_of(recording, LeaderAnswer) if each.time <= info.end_ns}
         members |= last_answers.keys()
         window_start_ns = info.end_ns - final_window_ns(recording)
@@ -259,11 +260,14 @@ def _second_leader(
     """
     why = f"{first.leader} and {second.leader} both became leader of term {second.term}."
     finding = violated(why, _claim_evidence(first), _claim_evidence(second))
-    terms = [term for term in terms_of(recording) if term.node == second.node and term.start_ns >= second.time]
-    if not (recording.info.service.has_leader_request and terms):
+    # The periods in which the second node led, from its claim on. The first of them has the disputed term.
+    periods = [term for term in terms_of(recording) if term.node == second.node and term.start_ns >= second.time]
+    is_polled = recording.info.service.has_leader_request
+    if not is_polled or not periods:
         return finding
-    disputed, *later = terms
-    if any(each.start_ns < disputed.end_ns and disputed.start_ns < each.end_ns for each in overlaps_of(recording)):
+    disputed, *later = periods
+    overlaps = overlaps_of(recording)  # The times in which several nodes led at once.
+    if any(each.start_ns < disputed.end_ns and disputed.start_ns < each.end_ns for each in overlaps):
         return finding
 
     lag_hint = "the term may lag behind the role, as Patroni's timeline does. If so, remove `answer` from `leader`."

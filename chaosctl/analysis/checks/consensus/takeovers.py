@@ -80,16 +80,14 @@ class LeaderReplaced:
         result = CompleteRun().unmet_in(recording) or result
         timeout_ns = recording.info.timing.recovery_timeout_ns
         for fault, old_term, successor in failures:
+            # The runner keeps such a fault going until a takeover or the timeout, unless the run is interrupted.
             had_its_time = recording.complete or fault.end_ns - fault.start_ns >= timeout_ns
             if successor or not had_its_time:
                 continue
             waited_s = (fault.end_ns - fault.start_ns) / NS_PER_S
             why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
             advice = longer_recovery_advice(timeout_ns)
-            # The voters are the smallest group of nodes that share a role with the old leader.
-            groups = [nodes for nodes in recording.info.placement.values() if old_term.node in nodes]
-            smallest = min(groups or [recording.info.nodes], key=len)
-            voters = set(smallest)
+            voters = _voters_for(recording, old_term.node)
             other_voters = voters - {old_term.node}
             damaged = damaged_nodes(recording, fault.end_ns) & other_voters
             has_majority = Quorum.more_than_half_of(voters).is_met_by(other_voters - damaged)
@@ -98,7 +96,8 @@ class LeaderReplaced:
                 reason = f"{why} Without {names}, where a file is damaged, the others are no majority."
                 result = untested(reason).with_advice("Move this fault before the damage, or add nodes.")
                 continue
-            if old_term.end_ns < fault.end_ns and has_majority:
+            has_ceased_to_lead = old_term.end_ns < fault.end_ns
+            if has_ceased_to_lead and has_majority:
                 finding = violated(
                     f"{why} {advice}", timed_evidence(f"{old_term.node} ceased to lead", old_term.end_ns)
                 )
@@ -136,6 +135,13 @@ class LeaderStepsDown:
         if finding := _find_overlap_cut_short(recording, overlaps, faults):
             return finding
         return passed("No overlap of two leaders outlasted recovery_timeout.", overlaps=len(overlaps))
+
+
+def _voters_for(recording: Recording, leader: str) -> set[str]:
+    """Return the smallest group of nodes that share a role with the leader, or all nodes if it is in no such group."""
+    groups = [nodes for nodes in recording.info.placement.values() if leader in nodes]
+    smallest = min(groups or [recording.info.nodes], key=len)
+    return set(smallest)
 
 
 def _find_lasting_overlap(
@@ -179,6 +185,7 @@ def _find_overlap_cut_short(
     for overlap in overlaps:
         cause = max(_causes_of(overlap, faults), key=lambda fault: fault.end_ns, default=None)
         if cause and overlap.start_ns + MAX_UNEXPLAINED_OVERLAP_NS < cause.end_ns <= overlap.end_ns:
+            # The fault must cover the time until the second leader appeared, and then a whole timeout and one poll.
             needed_s = math.ceil((overlap.start_ns - cause.start_ns + timeout_ns + POLLING_MARGIN_NS) / NS_PER_S)
             return untested(
                 f"{_describe(overlap)}, and both still led when {cause.row.name} ended. To see whether one steps "

@@ -69,7 +69,15 @@ class FreeLockGranted:
         lock then looks free to us, although the service is right to refuse other owners.
 
         But each such acquire can take the lock only once, and the next grant shows that the lock was free again. So
-        each unanswered acquire gives the service one *excuse*, which covers all refusals between two grants.
+        each unanswered acquire gives the service one *excuse*, which covers all refusals between two grants:
+
+            a acquires    no answer    one excuse
+            b acquires    refused      uses the excuse, because a may hold the lock
+            c acquires    refused      covered by the same excuse
+            d acquires and releases
+            e acquires    refused      violation: no excuse is left
+
+        Refusals are judged only after the first acquire that got the lock, or may have.
         """
         acquires = calls_of(recording, "acquire")
         suspect_rows = {call.last.index for call in _refusals_of_free_lock(recording)}
@@ -80,7 +88,7 @@ class FreeLockGranted:
             if call.outcome == "ok":
                 holder = call
                 is_excused = False
-            elif call.outcome == "info":
+            elif call.outcome == "info":  # It got no answer.
                 holder = call
                 unused_excuses += 1
             elif holder and call.last.index in suspect_rows and not is_excused:
@@ -207,6 +215,7 @@ def _refusals_of_free_lock(recording: Recording) -> Iterator[Call]:
         if call.outcome == "ok":
             release = releases.get(_owner(call))
             end_ns = END_OF_TIME
+            # A release that was sent before the grant arrived may have overtaken the acquire, and freed nothing.
             if release and release.invoked.time >= call.last.time:
                 end_ns = release.last.time
         busy_until_ns = max(busy_until_ns, end_ns)

@@ -98,10 +98,11 @@ class Isolation:
         if not edge_count:
             why = "No transaction read a key that another one wrote, so nothing was compared."
             return _nothing_compared(recording, why, "Use fewer keys.")
-        if inference.has_dropped_edges:
+        if inference.has_dropped_edges:  # The edges per key are limited, and a missing edge may hide a cycle.
             return untested("Too many transactions overwrote values of the same key.").with_advice("Use more keys.")
 
         why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level_name} forbids."
+        # To *saturate* the graph is to add the edges that follow only from several reads together (`saturation.py`).
         if inference.is_too_large_to_saturate:
             why += f" Anomalies that follow from several reads are sought in {MAX_SATURATED_TXNS} transactions at most."
         return passed(why, transactions=committed, dependencies=edge_count)
@@ -116,7 +117,7 @@ def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckRe
     for anomaly in anomalies:
         by_name.setdefault(anomaly.name, []).append(anomaly)
     examples = [min(group, key=lambda anomaly: (len(anomaly.txns), anomaly.txns)) for group in by_name.values()]
-    examples.sort(key=lambda anomaly: anomaly.severity)
+    examples.sort(key=lambda anomaly: anomaly.severity)  # The most severe has the lowest key.
 
     worst, *others = examples
     evidence = _evidence(inference, worst)
@@ -165,7 +166,10 @@ def _cycle_diagram(inference: Inference, anomaly: Anomaly) -> Cycle:
 
 
 def _edge_label(kind: EdgeKind) -> str:
-    """Return ww, wr, rw or time."""
+    """Return ww, wr, rw or time.
+
+    The graph has finer kinds than reports show. For example, CONFLICT is an rw edge between two writers of one key.
+    """
     if kind is EdgeKind.ORDER:
         return "time"
     if kind is EdgeKind.CONFLICT or kind in RW_KINDS:

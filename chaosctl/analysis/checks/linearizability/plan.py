@@ -32,7 +32,10 @@ from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model
 from chaosctl.support.units import END_OF_TIME
 
 NO_STATE = -1
-"""Stands in for a state number if there is none: a transition is impossible, or an operation implies no fixed state."""
+"""What `Transitions.move` returns for an operation that is impossible in the state, such as `cas 1 2` in state 3."""
+
+NO_IMPLIED_STATE = -1
+"""The `Pending.implied_state` of an update that is not blind, such as a cas or an append."""
 
 NO_VALUE = object()
 """Marks an operation that observes or writes no whole value, such as an append."""
@@ -70,7 +73,7 @@ class SearchPlan:
 
     def grow(self) -> bool:
         """Append the next return point. Return False at the end of the history."""
-        for index, is_return in self._timeline:
+        for index, is_return in self._timeline:  # It is an iterator, so we go on where the last call stopped.
             if is_return:
                 self.points.append(self._pending.complete(index))
                 return True
@@ -112,7 +115,7 @@ class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
     bit: Bits
     opcode: Opcode
     implied_state: StateNumber
-    """The state that a read requires or a blind update produces, otherwise NO_STATE."""
+    """The state that a read requires or a blind update produces, otherwise NO_IMPLIED_STATE."""
     step_index: int
     """Its index in `SearchPlan.steps`."""
 
@@ -291,7 +294,7 @@ class Transitions:
         self.table: list[dict[Opcode, StateNumber]] = []
         """`table[state][opcode]` caches `move(state, opcode)`."""
         self.implied_states: list[StateNumber] = []
-        """By opcode, the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        """By opcode, the state that a read requires or a blind update produces, otherwise NO_IMPLIED_STATE."""
         self.size_bytes = 0
         """Approximate memory of all states so far."""
         self._state_numbers: dict[Hashable, int] = {}
@@ -329,9 +332,9 @@ class Transitions:
         return next_state
 
     def _implied_state(self, f: str, value: Hashable) -> StateNumber:
-        """Return the state that a read requires or a blind update produces, otherwise NO_STATE."""
+        """Return the state that a read requires or a blind update produces, otherwise NO_IMPLIED_STATE."""
         if f in self.model.reads:
             return self.state_number(self.model.state_of(value))
         if f in self.model.blind_updates:  # Any state gives the same result, so we use the initial one.
             return self.state_number(self.model.apply(self.model.initial, f, value))
-        return NO_STATE
+        return NO_IMPLIED_STATE

@@ -16,16 +16,19 @@ A node of the search is a *configuration*: a return point, the state, and two se
 `needed` must still take effect. Those in `optional` may: they got no answer, or may have been overwritten unseen.
 An update is *blind* if its effect does not depend on the state: a write is blind, and a compare-and-set is not.
 
+Each pending operation has one bit, so these sets are ints (`Bits`). Read `needed & bit` as "the operation is needed",
+`a | b` as "a and b together", and `a & ~b` as "a without b".
+
 Six rules prune the search. The tests compare each with brute force.
 
 - Eager reads: a read that fits the state takes effect at once, since it changes nothing.
+- Dominance: a configuration is skipped if it was visited with a superset of its optional operations. That visit had
+  all the choices that this one has.
+- Lookahead: if the state only grows, the answer of the next read must still be reachable.
 - Symmetry: among equal pending updates, only the one that returns first is tried. The others can wait longer.
 - Overwriting: a blind update makes the other pending blind updates optional. They may have taken effect just before
   it, where no read could see them.
 - Observation: a blind or optional update is tried early only if a pending operation can use its result.
-- Dominance: a configuration is skipped if it was visited with a superset of its optional operations. That visit had
-  all the choices that this one has.
-- Lookahead: if the state only grows, the answer of the next read must still be reachable.
 """
 
 from bisect import bisect_left, bisect_right
@@ -36,11 +39,13 @@ import msgspec
 
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import (
+    NO_IMPLIED_STATE,
     NO_STATE,
     Bits,
     ObjectOperation,
     ReturnPoint,
     SearchPlan,
+    StateNumber,
     Transitions,
 )
 from chaosctl.support.units import END_OF_TIME
@@ -55,11 +60,11 @@ Trail = tuple["Trail", int, Bits] | None
 """A linked list of the chosen updates, newest first: (rest, position of the return point, bit)."""
 
 
-_Configuration = tuple[int, int, Bits, Bits, Trail]
+_Configuration = tuple[int, StateNumber, Bits, Bits, Trail]
 """(position of the next return point, state, needed bits, optional bits, trail). A plain tuple, for speed."""
 
 
-_Visits = dict[tuple[int, int, Bits], list[Bits]]
+_Visits = dict[tuple[int, StateNumber, Bits], list[Bits]]
 """The visited configurations. Each (position, state, needed bits) maps to the optional bits of every visit there."""
 
 
@@ -85,24 +90,28 @@ def search(steps: Sequence[ObjectOperation], model: Model, budget: int) -> Linea
 
 
 def search_plan(plan: SearchPlan, budget: int) -> LinearizationResult:
-    """Search depth first. The caller keeps the plan in order to pass it to `trail.order_of`."""
+    """Search depth first, and add return points to `plan` as the search reaches them.
+
+    A new plan has no return points, and each call of `plan.grow` appends one. A *position* is an index into
+    `plan.points`. The caller keeps the plan in order to pass it to `trail.order_of`.
+    """
     if not plan.points:
         plan.grow()
     if not plan.points:  # No operation returned, so there is no answer to explain.
         return LinearizationResult(is_linearizable=True, configurations=0)
     transitions = plan.transitions
-    points = plan.points
+    points_so_far = plan.points  # This is the plan's own list, which gets longer whenever `_advance` grows the plan.
     lookahead = _Lookahead(plan) if transitions.model.only_grows else None
 
     visited = 0
     furthest = 0
     seen: _Visits = {}
     initial = transitions.state_number(transitions.model.initial)
-    stack: list[_Configuration] = [(0, initial, points[0].newly_needed, points[0].newly_optional, None)]
+    stack: list[_Configuration] = [(0, initial, points_so_far[0].newly_needed, points_so_far[0].newly_optional, None)]
     while stack:
         configuration = _advance(stack, plan, stack.pop())
         position, state, needed, optional, trail = configuration
-        if position == len(points):  # `_advance` got past the last return of the history.
+        if position == len(points_so_far):  # `_advance` could not grow the plan, so every return is explained.
             return LinearizationResult(is_linearizable=True, configurations=visited, trail=trail)
         if not _record_visit(seen, (position, state, needed), optional):  # Dominance.
             continue
@@ -129,26 +138,26 @@ def _advance(stack: list[_Configuration], plan: SearchPlan, configuration: _Conf
     to a dead end, we push the alternative onto `stack`: the same configuration, but with this operation needed.
     """
     position, state, needed, optional, trail = configuration
-    points = plan.points
-    point = points[position]
+    points_so_far = plan.points  # `plan.grow` appends to this list.
+    point = points_so_far[position]
     while True:
         needed &= ~point.reads_by_state.get(state, 0)  # Eager reads.
-        if needed & point.bit:
+        if needed & point.bit:  # `point.bit` is the operation that returns here.
             break
         if optional & point.bit:
             optional &= ~point.bit
             stack.append((position, state, needed | point.bit, optional, trail))
 
         position += 1
-        if position == len(points) and not plan.grow():
-            break
-        point = points[position]
+        if position == len(points_so_far) and not plan.grow():
+            break  # The history has no further return.
+        point = points_so_far[position]
         needed |= point.newly_needed
         optional |= point.newly_optional
     return position, state, needed, optional, trail
 
 
-def _record_visit(seen: _Visits, key: tuple[int, int, Bits], optional: Bits) -> bool:
+def _record_visit(seen: _Visits, key: tuple[int, StateNumber, Bits], optional: Bits) -> bool:
     """Return whether a configuration is worth visiting, and if so, record the visit.
 
     It is not worth visiting if the search has already been at `key` with a superset of `optional`.
@@ -165,12 +174,19 @@ def _record_visit(seen: _Visits, key: tuple[int, int, Bits], optional: Bits) -> 
 
 
 def _push_successors(stack: list[_Configuration], plan: SearchPlan, configuration: _Configuration) -> None:
-    """Push a configuration for each update that can take effect next. The one that returns first ends on top."""
+    """Push a configuration for each update that can take effect next. The one that returns first ends on top.
+
+    Three rules apply here. Say that these updates are needed, in the order of their returns, and no read is pending:
+
+        A: write 1    returns now, and is pushed. Overwriting: B and C become optional in the new configuration.
+        B: write 1    is skipped. Symmetry: A does the same, and returns earlier.
+        C: write 2    is skipped. Observation: nothing could see the 2. With a pending `read 2`, C would be pushed.
+    """
     position, state, needed, optional, trail = configuration
     transitions = plan.transitions
     point = plan.points[position]
     cached_moves = transitions.table[state]  # Saves most calls of `move` in this hot loop.
-    available = needed | optional
+    available = needed | optional  # The pending operations that can still take effect.
     candidates = plan.candidates(position)
     earlier_equals = candidates.earlier_equals
 
@@ -178,18 +194,20 @@ def _push_successors(stack: list[_Configuration], plan: SearchPlan, configuratio
         bit = update.bit
         if not available & bit:
             continue
-        if earlier_equals and available & earlier_equals[bit]:  # Symmetry.
+        if earlier_equals and available & earlier_equals[bit]:  # Symmetry: an equal update goes first.
             continue
 
-        is_blind = update.implied_state != NO_STATE
+        # A blind update has the same next state everywhere. For any other update, we ask the model.
+        is_blind = update.implied_state != NO_IMPLIED_STATE
         is_needed = needed & bit
         next_state = update.implied_state if is_blind else cached_moves.get(update.opcode)
-        if next_state is None:
+        if next_state is None:  # The move is not cached yet.
             next_state = transitions.move(state, update.opcode)
         if next_state == NO_STATE or (next_state == state and not is_needed):
             continue  # The update is impossible here, or it is optional and would change nothing.
 
-        overwritten = needed & point.blind if is_blind else 0  # Overwriting.
+        # Overwriting: the other blind updates move from `needed` to `optional`. This update leaves both sets.
+        overwritten = needed & point.blind if is_blind else 0
         still_needed = needed & ~(overwritten | bit)
         still_optional = (optional | overwritten) & ~bit
         # Observation: we apply an update before its return only if a pending operation can use the new state. Otherwise
@@ -260,7 +278,7 @@ class _Lookahead:
             return_row, index = self._reads[read_number]
             if return_row > upcoming.next_reset_row:
                 return False  # A later reset may take effect before this read.
-            # A pending read that is no longer needed has taken effect already.
+            # The first read that has yet to take effect decides: one that is not invoked yet, or is still needed.
             read = plan.steps[index]
             if read.invocation_row > point.return_row or needed & plan.bits[index]:
                 return not self._model.may_become(plan.transitions.states[state], read.value)

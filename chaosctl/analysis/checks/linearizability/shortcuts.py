@@ -92,6 +92,7 @@ def find_zone_conflict(steps: Sequence[ObjectOperation], initial: Hashable) -> C
             values.writer[written] = step
 
     _add_observed_writes(values, unanswered)
+    # We go backwards, so that the first of several compare-and-sets of one value remains in the dict.
     values.replacer = {step.observed: step for step in reversed(values.writer.values()) if step.f == "cas"}
 
     if conflict := _find_unwritten_read(values, initial):
@@ -119,6 +120,9 @@ class _Block(msgspec.Struct):
     """The two ends of a block's zone: their rows, and the steps that they belong to.
 
     The defaults lie after and before all rows, so the first step that is added replaces both.
+
+    The initial value has no write, and counts as written at BEFORE_FIRST_ROW. The default of `last_invocation` lies
+    even before that row, so the zone of an initial value that nobody observed is backward, and conflicts with no other.
     """
 
     first_return: int = END_OF_TIME
@@ -326,6 +330,7 @@ class _PossibleValues:
             concurrent |= bit
 
         observable = invocation.possible | concurrent
+        # A read or a cas has observed a value. If no update of that value has begun, it has no bit and matches nothing.
         if step.f != "write" and not observable & self._bits.get(step.observed, 0):
             return False
 

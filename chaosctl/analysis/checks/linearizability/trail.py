@@ -16,7 +16,14 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.linearizability.plan import NO_STATE, Bits, Pending, ReturnPoint, SearchPlan, StateNumber
+from chaosctl.analysis.checks.linearizability.plan import (
+    NO_IMPLIED_STATE,
+    Bits,
+    Pending,
+    ReturnPoint,
+    SearchPlan,
+    StateNumber,
+)
 from chaosctl.analysis.checks.linearizability.search import Trail
 from chaosctl.support.units import END_OF_TIME
 
@@ -118,4 +125,4 @@ class _Replay:
 
 def _is_blind(update: Pending) -> bool:
     """Return whether an update sets the state whatever it was before. Only then does the plan know its result."""
-    return update.implied_state != NO_STATE
+    return update.implied_state != NO_IMPLIED_STATE

@@ -82,7 +82,7 @@ class MajorityGoesOn:
             return unknown
         why = " ".join(single_points_of_failure(recording)) or "No healthy majority stood still for recovery_timeout."
         result = passed(why, faults=len(Phases.of(recording).faults))
-        return replace(result, leaderless_ns=_longest_first_miss_ns(recording))
+        return replace(result, leaderless_ns=_longest_leaderless_first_try_ns(recording))
 
 
 def single_points_of_failure(recording: Recording) -> Iterator[str]:
@@ -113,7 +113,10 @@ class _Standstill(NamedTuple):
         return f"for {self.length_ns / NS_PER_S:.1f} s during {self.fault.row.name}"
 
     def is_proven(self, recording: Recording) -> bool:
-        """Return whether the standstill lasted for `recovery_timeout`, and a busy machine cannot explain it."""
+        """Return whether the standstill lasted for `recovery_timeout`, and a busy machine cannot explain it.
+
+        The timeout is generous, so it is enough if the delays of the machine left the nodes MIN_ELAPSED_SHARE of it.
+        """
         timeout_ns = recording.info.timing.recovery_timeout_ns
         undisturbed_ns = self.length_ns - time_lost_ns(recording, self.start_ns, self.end_ns)
         return self.length_ns >= timeout_ns and undisturbed_ns >= MIN_ELAPSED_SHARE * timeout_ns
@@ -152,11 +155,15 @@ def _judge_election(recording: Recording) -> Iterator[CheckResult]:
             finding = replace(finding, leaderless_ns=standstill.length_ns)
             if not with_starting:
                 yield finding if standstill.is_proven(recording) else suspected_on_busy_machine(finding, recording)
-            elif standstill.nodes & nodes_down_at(recording, standstill.end_ns - 1) and not is_ended_by_leader:
+                continue
+            # The second pass adds only what the first cannot see: no leader came, and a node never became ready.
+            last_moment_ns = standstill.end_ns - 1
+            still_starting = standstill.nodes & nodes_down_at(recording, last_moment_ns)
+            if still_starting and not is_ended_by_leader:
                 yield as_suspected(finding, "One of them was not `ready` yet, so it may still have been starting.")
 
 
-def _longest_first_miss_ns(recording: Recording) -> int:
+def _longest_leaderless_first_try_ns(recording: Recording) -> int:
     """Return the longest time without a leader during the first try of a fault that was later repeated.
 
     A first try cannot fail the check, but its time without a leader is still downtime.
@@ -297,6 +304,7 @@ def _stopping_absences(recording: Recording) -> Iterator[_Standstill]:
 
         others = set(info.service.peers) - away
         attempts = _calls_sent_to(recording, others, in_effect_ns, end_ns)
+        # A client may have failed over to a node that is away, or got its answer after the fault. Neither counts.
         has_served = any(call.is_answered and call.node in others and call.ended_ns <= end_ns for call in attempts)
         if len(attempts) >= MIN_ATTEMPTS and not has_served:
             asked_until_ns = min(end_ns, max(call.ended_ns for call in attempts))

@@ -5,9 +5,10 @@ records the event `NotRecovered`. The system or the experiment may be to blame f
 through n1 still time out then:
 
     the rest of the run shows                       result
+    the system still had too much work              unknown: lower the load
+    a file is damaged, and "no-failover" promised   unknown
     answers usually took over half the timeout      unknown: raise the timeout
     many requests timed out before any fault        unknown: lower the rate
-    a file is damaged, and "no-failover" promised   unknown
     no sign that a healthy system serves writes     unknown
     no write ever got an answer                     unknown, and marked as a possible bug
     few attempts on a network that loses messages   unknown, and marked as a possible bug
@@ -56,7 +57,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
     evidence = [
         Evidence(f"{operation.kind} through {operation.node}: {operation.error[:MAX_ERROR_CHARS]}")
         for operation in unserved[:MAX_SHOWN_OPERATIONS]
-        if operation.node
+        if operation.node  # An election that has not settled is listed too, but without a node.
     ]
 
     advice = (
@@ -81,6 +82,8 @@ def find_outage(recording: Recording) -> CheckResult | None:
         advice = f"The network may have lost each attempt. {longer_recovery_advice(outage.timeout_ns)}"
         return as_suspected(untested(why, *evidence), advice)
 
+    # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
+    # keeps refusing or exiting gets no advice to wait.
     if may_need_longer and worst.symptom in ("fails", "unsettled"):
         why += f" {longer_recovery_advice(outage.timeout_ns)}"
     return overdue(
@@ -153,7 +156,8 @@ def _always_timed_out(recording: Recording, operation: UnservedOperation) -> boo
 def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, operation: UnservedOperation) -> bool:
     """Return whether a lossy network alone can explain the outage.
 
-    Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait.
+    Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait. That holds only if chaosctl
+    carries whole messages (`sees_messages`). A real service uses TCP, which repeats a lost packet.
     """
     info = recording.info
     had_few_attempts = outage.until_ns - outage.since_ns < MIN_LOSSY_ATTEMPTS * info.timeout * NS_PER_S
@@ -178,7 +182,7 @@ def _symptom_text(outage: NotRecovered, worst: UnservedOperation) -> str:
         case "exits":
             return f"{nodes} kept exiting with an error"
         case "unsettled":
-            return worst.error
+            return worst.error  # It is a whole clause, such as "n2 did not name the leader".
 
 
 def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOperation) -> str:

@@ -66,7 +66,7 @@ class AckTruth:
 
 def _judge_commits(recording: Recording) -> CheckResult:
     """Group requests and transactions by their legs, and compare the numbers in each group."""
-    calls = calls_by_legs(recording)
+    calls = calls_by_legs(recording)  # A defaultdict: legs that no client requested have no calls.
     transactions: dict[Legs, list[DistributedTransaction]] = {legs: [] for legs in calls}
     for transaction in transactions_of(recording).values():
         if legs := _known_legs(transaction):
@@ -150,7 +150,11 @@ def _last_event_ns(transaction: DistributedTransaction) -> int:
 def _find_too_many_commits(
     legs: Legs, calls: list[Call], transactions: list[DistributedTransaction]
 ) -> CheckResult | None:
-    """Find more commits than requests that were not refused. A request without an answer may have committed."""
+    """Find more commits than requests that were not refused. A request without an answer may have committed.
+
+    Here a transaction counts as soon as one node has committed it, because a refused request must change nothing. In
+    `_find_too_few_commits`, it counts only once all participants have (`is_committed`).
+    """
     transfer_text = legs_text(legs)
     acknowledged = [call for call in calls if call.outcome == "ok"]
     refused = [call for call in calls if call.outcome == "fail"]

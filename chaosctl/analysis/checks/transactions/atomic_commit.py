@@ -72,12 +72,16 @@ class AtomicCommit:
         committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
         if not committed:
             return too_few_operations(recording, "No transaction was committed.", transactions=len(transactions))
-        counts = {"transactions": len(transactions), "committed": len(committed)}
+        # If a disk lost the commit, the broker may have been right to withdraw the transaction's message.
+        if not disk_loss_nodes and (violation := _find_withdrawn_commit(recording, committed)):
+            return violation
+        if finding := _find_missing_commit(recording, committed):
+            return finding
+
         partial = sum(bool(_uncommitted_participants(transaction)) for transaction in committed)
         claim = "Every transaction that one participant committed was committed by all"
         why = with_exception(claim, partial, "transaction", "still in progress")
-        withdrawn = None if disk_loss_nodes else _find_withdrawn_commit(recording, committed)
-        return withdrawn or _find_missing_commit(recording, committed) or passed(why, **counts)
+        return passed(why, transactions=len(transactions), committed=len(committed))
 
 
 class SingleEffect:
@@ -182,6 +186,7 @@ class HeuristicsTold:
                 return untested_if_disk_lost(recording, violated(why, event_evidence(report, text), **counts))
 
         for branch, event in wrong.items():
+            # A node can report only once it learns the real decision, so a recent heuristic decision is not due yet.
             if branch not in damage_reports and event.time <= settled_by_ns(recording):
                 text = f"decided {event.decision} on {event.gid}"
                 why = f"{event.node} {text}. This was wrong, and it never reported that."
@@ -289,7 +294,8 @@ def _report_partial_commit(
 def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
     """Find a node whose reported commits do not add up to its final balances.
 
-    Such a node may have applied a transaction twice, and reported only one commit.
+    Such a node may have applied a transaction twice, and reported only one commit. A *replay* adds a node's commits to
+    its opening balances, and compares the result with its final *audit*, a client's read of all its balances.
     """
     for replay in replays_of(recording):
         fits_balances = replay.included is not None

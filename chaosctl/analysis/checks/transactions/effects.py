@@ -186,7 +186,8 @@ def _judge_complete(recording: Recording, final: FinalReading, traces: list[Trac
 def _outcome_names(final: FinalReading) -> list[str]:
     """Return the names of the outcomes in all contracts, each once and in order.
 
-    An *outcome* is one combination of effects that a contract accepts as complete.
+    An *outcome* is one combination of effects that a contract accepts as complete. If an operation only lists its
+    effects, they form a single outcome with the name "", which we leave out.
     """
     names: list[str] = []
     for contract in final.contracts.values():
@@ -196,13 +197,13 @@ def _outcome_names(final: FinalReading) -> list[str]:
 
 def _why_inconclusive(recording: Recording, final: FinalReading) -> str:
     """Explain why missing effects may still come, and what to change."""
-    if final.ending == "backlog":
+    if final.ending == "backlog":  # The wait ran out while the application was still catching up.
         return "Effects were still arriving. Reduce workload.rate, or raise expect.deadline."
     if any(final.reading.pending.values()):
         was_restarted = any(event.time >= final.until_ns for event in events_of(recording, ProgramsRestarted))
         restart = ", even after a restart" if was_restarted else ""
         return f"They may be late: {_pending_text(final)}{restart}. {WAIT_LONGER_ADVICE}"
-    has_pending_queries = bool(final.reading.pending)
+    has_pending_queries = bool(final.reading.pending)  # Each query has an entry, even if its amount is 0.
     advice = WAIT_LONGER_ADVICE if has_pending_queries else "Add [expect.pending] or expect.deadline."
     return f"They may be late. {advice}"
 

@@ -82,7 +82,16 @@ class StoredRun(msgspec.Struct, frozen=True):
 
     folder: Path
     metadata: dict[str, Any]
-    """The content of run.json: the seed, the runtime, versions and other facts about how the run was made."""
+    """The content of run.json: the seed, the runtime, versions and other facts about how the run was made.
+
+    This module reads these keys:
+
+        declared       the `RunInfo` as one flat table. A run.json without it was not written by chaosctl
+        format         the version of the folder's format
+        complete       whether the run finished
+        interrupted    whether Ctrl-C or SIGTERM stopped it
+        rows           how many rows the run wrote to each log, by file name
+    """
     recording: Recording
     verdict: VerdictDocument | None
     metrics: RunMetrics | None
@@ -147,7 +156,10 @@ def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | Non
 
 
 def read_steps(folder: Path, nodes: Collection[str]) -> list[Step]:
-    """Return the steps of a counterexample on these nodes. Raises BadInput if their file is missing or damaged."""
+    """Return the steps of a counterexample that `verify` found. Each is one input to one of these nodes.
+
+    Raises BadInput if their file is missing or damaged.
+    """
     file = safe_join(folder, STEPS_FILE)
     steps = validate_json(file, read_json(file), list[Step])
     if any(step.node not in nodes or step.nth < 0 for step in steps):

@@ -126,6 +126,7 @@ def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
         key_writes = writes_by_key[read.key]
         later_writes = acknowledged_between(key_writes, newest_ack_index, read.invocation_index)
         read.missed = [write for write in later_writes if write.invocation_index > newest_ack_index]
+        # A register does not show which older writes have arrived, so a stale replica may lack even the oldest.
         if read.missed:
             read.oldest_hidden = next((write for write in key_writes if write.value not in returned_values), None)
 
@@ -161,7 +162,10 @@ def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]
 
 
 def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visibility:
-    """Refine what clients saw with the values that the nodes report as replaced or discarded."""
+    """Refine what clients saw with the values that the nodes report as replaced or discarded.
+
+    If they report replacements, this also fills in `unmerged` of the reads.
+    """
     writes = visibility.writes
     reads = visibility.reads
     values_at_end = final_values(recording)
@@ -174,6 +178,9 @@ def _with_reported_losses(recording: Recording, visibility: Visibility) -> Visib
         # other values. Every other write was dropped in a conflict. We count a dropped write as lost only if clients
         # could notice: a stale read returned or missed its value, or a value that replaced it. Without such a read,
         # clients saw only an overwrite, which a linearizable store allows too.
+        #
+        # For example, B replaces A on one side of a partition, C is written on the other, and the final reads return C.
+        # If a stale read returned or missed B, then A and B are lost. `surviving_writes` leads from B back to A.
         survivors = surviving_writes(values_at_end, replacements)
         noticed = surviving_writes(_values_of_stale_reads(reads), replacements) - survivors
         lost = {write for write in checkable_writes if _as_key_value(write) in noticed}
@@ -212,6 +219,9 @@ def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list
 
     A value descends from the values that it replaced, and from their ancestors. A value can have thousands of
     ancestors, so sets of writes are bit masks: bit i stands for the i-th acknowledged write of a key.
+
+    For example, A, B and C are acknowledged, and C has replaced A. The mask of C is 0b101, so a later read that returns
+    only C lacks 0b010, which is B.
     """
     for key, key_writes in acknowledged_by_key(writes).items():
         ancestors = _ancestor_masks(key_writes, [event for event in replacements if str(event.key) == key])

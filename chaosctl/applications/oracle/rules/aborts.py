@@ -10,6 +10,10 @@ an *abort record*. An abort is *clean* if all its leftovers are right.
 This module adds what the client was told. An attempt may abort if its client got an error. If the client got a success,
 the user is asked, unless a *planned abort* ends in the same way. That is a request of the scenario which aborts even
 without a fault, such as a payment with a declined card.
+
+A *reference run* has sent the request without a fault. In a `Mismatch`, the *surplus* rows are those that only the
+trial has, and the *missing* rows those that only the reference run has. The *kind* of a row is its table and whether it
+is new, changed or gone. A *path* is a column or a JSON field, and `step_at` says by how much its number has moved.
 """
 
 from collections.abc import Iterator
@@ -75,6 +79,7 @@ def find_abort(mismatch: Mismatch, attempt: Attempt) -> Abort | None:
     surplus, missing = mismatch
     leftovers = Leftovers(surplus, statuses)
 
+    # After a success, some row must look like an abort record or a compensation. Otherwise, any odd value will do.
     has_evidence = leftovers.is_abort_likely if attempt.has_promised_success else leftovers.is_abort_possible
     if not has_evidence:
         return None
@@ -111,6 +116,8 @@ def _describe(rows: list[Change], leftovers: Leftovers, statuses: Statuses) -> s
         lacking = list(planned.rows)
         for row in rows:
             alike = [each for each in lacking if planned.outline(each) == leftovers.outline(row)]
+            # The outline of a row leaves out its amounts, so we test those apart. An abort record's outline is
+            # complete.
             if alike and (row in leftovers.possible_records or _have_own_amounts([row], statuses)):
                 lacking = without_rows(lacking, alike[:1])
             else:
@@ -125,6 +132,7 @@ def _describe(rows: list[Change], leftovers: Leftovers, statuses: Statuses) -> s
 
 
 def _new_statuses(leftovers: Leftovers, statuses: Statuses) -> Iterator[tuple[str, str]]:
+    """Yield the table and the value of each status that suggests an abort, but that no planned abort ends with."""
     for row in leftovers.possible_records:
         paths = statuses.aborted_paths(row) or statuses.maybe_aborted_paths(row)
         for path in paths:
@@ -138,6 +146,13 @@ def _grade_against_planned_aborts(leftovers: Leftovers, attempt: Attempt) -> tup
     If a planned abort has the same wrong and doubtful rows, the trial's rows are right, and both lists are empty.
     Usually any planned abort of the route will do. But if the request under test is itself a planned abort, it must
     match its own reference run when it got its usual answer, or when that answer is no refusal.
+
+    Suppose that a declined card leaves a cancelled order and a row in `attempts`, which alone would be graded wrong:
+
+        the trial leaves a cancelled order and    wrong       doubtful
+        an attempt                                -           -
+        two attempts                              -           both attempts
+        an attempt and a shipment                 shipment    attempt
     """
     statuses = attempt.statuses
     wrong, doubtful = leftovers.graded(Grade.WRONG), leftovers.graded(Grade.DOUBTFUL)
@@ -163,6 +178,7 @@ def _grade_against_planned_aborts(leftovers: Leftovers, attempt: Attempt) -> tup
         if actual == expected and _have_own_amounts(doubtful + wrong, statuses):
             return [], []
 
+        # No match. But this planned abort may still turn some wrong rows into doubtful ones, and so may the next.
         questioned = doubtful + wrong
         if must_match_own_run and expected_rows:
             # A request that is turned down anyway may have lost the mail that says so, so ask about all that it left.
@@ -208,6 +224,7 @@ def find_early_cancellation(
     if not abort_records:
         return None
 
+    # Each surplus row must be the cancelled order of the serial run, only without the traces of its charge.
     missing = mismatch.missing
     for row in mismatch.surplus:
         if row not in abort_records:
@@ -216,6 +233,7 @@ def find_early_cancellation(
         if counterpart is None:
             return None
         missing = without_rows(missing, [counterpart])
+    # Work and its compensation leave old rows as they were, so skipping both explains only missing new rows.
     if any(row.verb != "new" for row in missing):
         return None
     return _as_skipped_work(missing, serial_run, statuses, comparison)
@@ -239,16 +257,18 @@ def _as_skipped_work(
     of_second_request = comparison.subtract(missing, serial_run.first_changes)
     of_first_request = without_rows(missing, of_second_request)
     compensated = _compensated_pairs(of_first_request, of_second_request, statuses)
-    # One row may be both the work and its compensation: first "captured", and then "refunded".
+    # One row may be both the work and its compensation: first "captured", and then "refunded". `passed` has
+    # such earlier values.
     compensated += [row for row in missing if row.passed and statuses.aborted_paths(row)]
 
     if compensated:
         # Work that never began has no log and no receipt either. But the request's first commit must be whole.
+        # `stage` numbers the commits of a successful request, and is 0 if that is not known.
         first_stage = min((row.stage for row in statuses.done_rows if row.stage), default=0)
         first_commit = kinds_of(row for row in statuses.done_rows if row.stage == first_stage)
         never_begun = [row for row in of_first_request if kind_of(row) not in first_commit]
         unexplained = without_rows(missing, compensated + never_begun)
-    elif _puts_amount_back(serial_run):
+    elif _puts_amount_back(serial_run):  # The second request does cancel the first, but no rows pair up: ask the user.
         unexplained = missing
     else:
         return None
@@ -279,5 +299,6 @@ def _may_compensate(other: Change, row: Change, statuses: Statuses) -> bool:
         return False
     if row.store == "call":
         return row.table == other.table
+    # Only a column that is the same after every success can be an amount, which rules out IDs.
     amounts = {abs(row.step_at(path)) for path in row.cells if statuses.done_values[row.table, path]} - {0}
     return any(abs(other.step_at(path)) in amounts for path in other.cells)

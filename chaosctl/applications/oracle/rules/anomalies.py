@@ -2,6 +2,9 @@
 
 Other modules call such a violation an *anomaly*. Most anomalies say how the trial's rows differ from an *ending*, which
 is one correct way for the trial to end, such as "sent once" (`endings.py`).
+
+For example, a vote raises `totals.votes` by 2, and without a fault by 1. The anomaly has a type of the kind "doubled",
+and the ending NO_FAULT. In its `rows`, the change "+2" is *surplus*, and the change "+1" is *missing*.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,13 +17,13 @@ from chaosctl.applications.reference.comparison import DataComparison, Mismatch
 from chaosctl.applications.reference.names import differing_names, name_of
 
 SymptomKind = Literal[
-    "harms others",
+    "harms others",  # Rows of earlier requests have changed.
     "stuck",
-    "in doubt",
+    "in doubt",  # A two-phase commit stays prepared.
     "race",
     "doubled",
     "lost",
-    "stays wrong",
+    "stays wrong",  # Later requests differ too, without any fault.
     "not undone",
     "unfinished",
     "scenario fails",
@@ -28,14 +31,14 @@ SymptomKind = Literal[
     "deadlock",
     "refused",
     "hangs",
-    "touches others",
+    "touches others",  # Like "harms others", but a timer or a restart may have done it on purpose.
     "repeats a part",
-    "varies more",
-    "other trait",
-    # Questions.
+    "varies more",  # The number of new rows is outside its usual range.
+    "other trait",  # The usual change has hit another row, or has another order or date.
+    # The rest may be intended, so the user is asked.
     "undone",
-    "claims work",
-    "denies work",
+    "claims work",  # The answer looks like a success, but nothing has changed.
+    "denies work",  # The request is refused, but its work is done.
     "succeeds twice",
     "same answer",
     "other answer",
@@ -63,7 +66,10 @@ class AnomalyType:
     question: str = ""
     """What the user is asked, if the recording cannot tell whether this is a bug."""
     is_weak: bool = False
-    """Whether chance or a timer often explains such a difference, so that `matters = ["*"]` leaves it to review."""
+    """Whether chance or a timer often explains such a difference, so that it fails only in data that is named.
+
+    `expect.matters` must then name the table or column. With only "*" there, the user is asked.
+    """
 
 
 class BrokenInvariant(NamedTuple):
@@ -82,11 +88,17 @@ class BrokenInvariant(NamedTuple):
     other_endings: Sequence[EndingDiff] = ()
     """How the trial differs from other endings that are just as plausible. A report shows these differences too."""
     column: str = ""
-    """The one path of the `rows` that is wrong, if a comparison of them would not show it."""
+    """The wrong column, if a comparison of the `rows` would not show it.
+
+    For example, two invoices have the same "number", which is not compared because it differs in every run.
+    """
     name: str = ""
-    """The one table or column that differs, if the other cells of the `rows` are not in question."""
+    """The full name of all that differs, if the other values of the `rows` are not in question.
+
+    It is "orders" if only the number of orders is wrong, or "orders.tags" if only the order of the tags is.
+    """
     cell: tuple[Change, str] | None = None
-    """The row and the path of a value that the title quotes."""
+    """The row and the column of a value that the title quotes."""
     details: Sequence[str] = ()
     doubt: str = ""
     """Why the evidence is not conclusive."""

@@ -6,6 +6,10 @@ An invariant only finds a mismatch of whole rows. This module breaks it down int
 An *ending* is a list of changes that would be correct (`endings.py`). If it lowers `stock.count` by 1, and the trial
 has lowered it by 2, the deviation is `WrongValues` at the path "count", with the trend "more". Rows are compared within
 their *kind*, which is their store, table and verb, such as the new rows of `orders`.
+
+In a mismatch, the rows that only the trial has are *surplus*, and those that only the ending has are *missing*. So the
+stock above is both: "-2" is surplus, and "-1" is missing. Values are compared by their *projection*, the part that is
+the same in all runs without a fault. For a counter, that is its *step*: by how much it has moved (`Delta`).
 """
 
 from collections import Counter
@@ -89,6 +93,7 @@ def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: Tria
     for kind in sorted(kinds_of(mismatch.changes)):
         store, table, _verb = kind
         rows = Mismatch(surplus[kind], missing[kind])
+        # Some invariants give no ending. The missing rows are then all that we know to expect.
         expected_rows = comparison.comparable(all_expected[kind]) or rows.missing
         for deviation in _in_one_kind(rows, expected_rows, len(all_actual[kind]), comparison):
             is_doubled = analysis.trial.race == "twice" and deviation.trend == "more"
@@ -123,7 +128,11 @@ def projected_at(path: str, rows: list[Change], comparison: DataComparison) -> l
 
 
 def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison: DataComparison) -> Sequence[Deviation]:
-    """Return the deviations in rows of one kind, of which the trial has `total`, or 0 if that is not known."""
+    """Return the deviations in rows of one kind, of which the trial has `total`, or 0 if that is not known.
+
+    Another number of rows is normally a `WrongCount`. But for a single update, "stock.count did not change" tells more
+    than "stock changed in no row", so a missing or an extra update is reported by its columns.
+    """
     if len(rows.surplus) == len(rows.missing):
         return _in_cells(rows, comparison)
     expects_one_update = len(expected) == 1 and expected[0].verb == "changed"
@@ -148,6 +157,8 @@ def _in_cells(rows: Mismatch, comparison: DataComparison) -> Sequence[Deviation]
             paths.append(path)
     if not paths:
         return [SwappedValues(rows)]
+    # If an array's length differs, its items do too, so they are left out. The checksum of a whole column, ENTRIES, is
+    # named only if nothing more precise differs.
     without_checksums = [path for path in without_items(paths) if not path.endswith(ENTRIES)]
     return [wrong_values_at(path, rows, comparison) for path in without_checksums or paths]
 
@@ -160,7 +171,7 @@ def _trend_at(path: str, rows: Mismatch, comparison: DataComparison) -> Trend:
     for actual, expected in zip(actual_steps, expected_steps, strict=False):
         if actual == expected:
             continue
-        if expected == 0 or actual / expected < 0:
+        if expected == 0 or actual / expected < 0:  # It should not have moved, or has moved the other way.
             return "other"
         trends.add("less" if abs(actual) < abs(expected) else "more")
     return trends.pop() if len(trends) == 1 else "other"
@@ -171,7 +182,7 @@ def _fixed_step(change: Change, path: str, comparison: DataComparison) -> float:
     projected = comparison.project(change).get(path)
     if isinstance(projected, Delta):
         return projected.size
-    if path.endswith(LENGTH):
+    if path.endswith(LENGTH):  # The length of an array counts work, however it is compared.
         return change.step_at(path)
     # The projection of a time that has moved is a plain number of months or seconds. We test the exact type, because
     # `isinstance` would take True for a number too.
@@ -195,7 +206,7 @@ def _in_count(rows: Mismatch, expected_count: int, total: int) -> WrongCount:
     trend: Trend = "other"
     if actual_count < expected_count:
         trend = "less"
-    elif expected_count and not rows.missing:
+    elif expected_count and not rows.missing:  # Extra rows are more of the work only if that work is all there.
         trend = "more"
     allowed_count = max(0, total - actual_count)
     return WrongCount(

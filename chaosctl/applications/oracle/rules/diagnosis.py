@@ -8,6 +8,14 @@ three degrees of certainty:
     a question      The evidence is conclusive, but only the user knows whether the application is meant to do this.
                     A difference to review (`review.py`) is such a question.
 
+An *ending* is a correct result with which the trial was compared, and `Ending.NOTHING` is that of a request which fails
+and changes nothing. Suppose that a request fails, but leaves an order without its payment:
+
+    anomaly       TOO_LITTLE, compared with the request without a fault
+    deviations    one row too few in `payments`
+    harm          NOT_ATOMIC, because the client was told of no success
+    kind          at first "lost", as for any TOO_LITTLE, and then refined to "half done"
+
 `wording/symptoms.py` puts the diagnosis into words, and changes nothing about it.
 """
 
@@ -64,13 +72,14 @@ def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequenc
     deviations = _deviations(anomaly, analysis)
     partial_work = _as_partial_work(anomaly, analysis)
     if partial_work or anomaly.type is invariants.TOO_LITTLE:
-        # If work is half done, show both what is missing and what was left behind, so that the finding's key for
-        # `[expect.accept]` has to name both.
+        # If work is half done, show both what is missing and what was left behind, so that a user who accepts the
+        # finding has to name both. What was left behind is the difference from the ending NOTHING.
         around = partial_work or [diff for diff in analysis.diffs if diff.ending is Ending.NOTHING]
         anomaly = anomaly._replace(other_endings=[*around, *anomaly.other_endings])
     harm = DataHarm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
-    # What a failed attempt has left counts as "lost" work, even if it is a row too many. A refund in place of the goods
-    # thus gets another kind than a refund beside the goods, and one key of `[expect.accept]` cannot accept both.
+    # What a failed attempt has left counts as "lost" work, even if it is a row too many. `[expect.accept]` accepts
+    # findings by their kind, and a user who accepts an extra refund beside the goods ("doubled") must still learn of a
+    # refund in place of the goods ("lost").
     is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
     kind: SymptomKind = "lost" if is_left_by_failure else anomaly.type.kind
     may_be_late = _may_be_late(anomaly)
@@ -92,7 +101,7 @@ def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequenc
 
 
 def _deviations(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> list[Deviation]:
-    if anomaly.column:
+    if anomaly.column:  # The invariant has already named the one wrong column.
         return [wrong_values_at(anomaly.column, anomaly.rows, analysis.comparison)]
     return deviations_of(anomaly.rows, anomaly.expected, analysis)
 
@@ -104,7 +113,7 @@ def _as_partial_work(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Betwe
 
 
 def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnalysis) -> SymptomKind:
-    """Return the kind as a cause names it, which also depends on how the requests were sent and answered."""
+    """Return the final kind, which also depends on how the requests were sent and answered."""
     if kind in ("lost", "doubled") and analysis.trial.race:
         return "race"
     if kind == "lost" and harm is DataHarm.NOT_ATOMIC and any(analysis.has_failed):
@@ -118,19 +127,22 @@ def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnaly
 
 
 def _may_be_late(anomaly: BrokenInvariant) -> bool:
+    """Return whether more work could still repair the anomaly."""
     if anomaly.type is invariants.COUNT_OUT_OF_RANGE:
+        # For this type, `missing` has all rows of the reference run with the nearest count, even if the trial has more.
         return bool(anomaly.rows.missing)
     return anomaly.type.kind in ("lost", "not undone", "unfinished")
 
 
 def _has_background_work(analysis: TrialAnalysis) -> bool:
+    """Return whether the request has work after its answer, or, except in a race, some program polls while idle."""
     may_poller_repair = bool(analysis.warm_up.polls) and not analysis.trial.race
     return analysis.request.is_async or may_poller_repair
 
 
 def _doubt_about_data(anomaly: BrokenInvariant, deviations: list[Deviation], trial: Trial) -> str:
     """Return why the data that was read may not be final, or "" if it is."""
-    if anomaly.type is invariants.WORK_STUCK:  # The restart is the proof, and the rows only illustrate it.
+    if anomaly.type is invariants.WORK_STUCK:  # That the work came only after a restart is proof enough.
         return ""
     reason = trial.observation.read_error
     if not reason and _may_be_late(anomaly):

@@ -2,6 +2,19 @@
 
 This module only chooses the harm. That the data is wrong was decided in `invariants.py`, by
 `changes_match_an_ending`, or by `generated_values_unique` if the title says "both got the same value".
+
+A client may send its request in several *attempts*, as a retry or in a race. Take a request that adds an order and
+takes 1 from the stock:
+
+    answers     the trial has left                      type of anomaly    harm
+    201         an order, but the old stock             TOO_LITTLE         LOST
+    201         an order, and 2 less in stock           TOO_MUCH           DOUBLED
+    500         an order, but the old stock             TOO_LITTLE         NOT_ATOMIC
+    500, 201    all work, and an order still "trying"   UNFINISHED         NOT_ATOMIC
+    500         a cancelled order, and 1 more in stock  NOT_UNDONE         OVERCOMPENSATED
+
+The anomaly's `ending` is the correct result that is closest to the trial. Each *deviation* is one count or column that
+differs from it, and has the `trend` "less", "more" or "other". *Surplus* rows are those that only the trial has.
 """
 
 from enum import StrEnum
@@ -41,13 +54,16 @@ def harm_of(anomaly: BrokenInvariant, deviations: list[Deviation], analysis: Tri
         return None
     if anomaly.type is NOT_UNDONE and reversed_columns(anomaly, analysis):
         return DataHarm.OVERCOMPENSATED
+    # `has_failed` only says that an answer is unlike the usual one. But a usual refusal acknowledges nothing either,
+    # and an unusual success, such as 200 for 201, does acknowledge the work.
     answers = zip(analysis.trial.answers, analysis.has_failed, strict=True)
-    failures = [has_failed or answer.is_refusal for answer, has_failed in answers]
-    is_acknowledged = not all(failures) or analysis.ends_with_other_success
+    failed_by_attempt = [is_unusual or answer.is_refusal for answer, is_unusual in answers]
+    is_acknowledged = not all(failed_by_attempt) or analysis.ends_with_other_success
     if not is_acknowledged:
-        return DataHarm.NOT_ATOMIC if analysis.actual else None
+        has_changed_data = bool(analysis.actual)
+        return DataHarm.NOT_ATOMIC if has_changed_data else None
 
-    if _is_of_failed_attempt(anomaly, deviations, analysis, has_failure=any(failures)):
+    if _is_of_failed_attempt(anomaly, deviations, analysis, has_failure=any(failed_by_attempt)):
         return DataHarm.NOT_ATOMIC
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
         return DataHarm.WRONG
@@ -63,9 +79,10 @@ def reversed_columns(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> set[s
     columns = set()
     for row in updates:
         for path in row.cells:
-            steps = [each.step_at(path) for each in usual if each.table == row.table and path in each.cells]
+            # `step_at` is the new number minus the old. An amount is a column that is compared by that difference.
+            usual_deltas = [each.step_at(path) for each in usual if each.table == row.table and path in each.cells]
             is_amount = isinstance(analysis.comparison.project(row).get(path), Delta)
-            if is_amount and steps and all(step * row.step_at(path) < 0 for step in steps):
+            if is_amount and usual_deltas and all(delta * row.step_at(path) < 0 for delta in usual_deltas):
                 columns.add(f"{row.table}.{path}")
     return columns
 
@@ -77,11 +94,13 @@ def _is_of_failed_attempt(
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
         if not has_failure:
             return False
+        # Beside one attempt's whole work, the trial has a second attempt that is aborted or partly done.
         return anomaly.ending is Ending.ONE_UNDONE or bool(endings_around(analysis))
     if anomaly.ending is Ending.ONE_FAILS:
         trends = {deviation.trend for deviation in deviations}
         if "more" in trends and "less" not in trends:  # The loser of a race has left something.
             return True
+    # The extra rows may be the first writes of the failed attempt, such as its session.
     return anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)
 
 
@@ -97,5 +116,6 @@ def _harm_to_acknowledged_work(
         return DataHarm.LOST if is_lost else DataHarm.WRONG
     if analysis.trial.race == "together":
         return DataHarm.WRONG  # If two different requests both get the last item, each has done its work only once.
+    # With mixed trends, we follow the invariant, which has weighed the extra rows against the missing rows.
     is_doubled = trends == {"more"} or anomaly.type is TOO_MUCH
     return DataHarm.DOUBLED if is_doubled else DataHarm.WRONG

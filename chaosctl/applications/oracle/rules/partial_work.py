@@ -9,6 +9,10 @@ Suppose that a request writes an order and then a payment, and its first attempt
 
 For the remark, the runner reads the changes before the retry. It does not wait for late work there, so there is no
 remark if a program may be about to finish or undo the work.
+
+An `EndingDiff` compares the trial with one ending. Rows that only the trial has are *surplus*, and rows that only the
+ending has are *missing*. `comparison.project` gives the values of a row as they are compared: a counter becomes a
+`Delta`, and a random ID only True. So any number that remains is an *amount*.
 """
 
 from collections import Counter, defaultdict
@@ -50,7 +54,7 @@ def endings_around(analysis: TrialAnalysis) -> Between | None:
     if none is None or whole is None or all(analysis.has_failed):
         return None
     if not (none.wrong.changes and whole.wrong.changes):
-        return None
+        return None  # The trial matches one of the two endings.
 
     comparison = analysis.comparison
     low = by_kind(comparison.comparable(none.expected))
@@ -84,7 +88,7 @@ def is_left_by_failure(rows: Mismatch, analysis: TrialAnalysis) -> bool:
         of_first_attempt = tables_of(first_attempt.actual)
         has_retry_got_further = of_first_attempt < tables_of(analysis.actual)
         return tables <= of_first_attempt and has_retry_got_further
-    return closest.ending is Ending.ONE_FAILS
+    return closest.ending is Ending.ONE_FAILS  # Without a reading before a retry, we blame only the loser of a race.
 
 
 def half_done_before_retry(analysis: TrialAnalysis) -> HalfDone | None:
@@ -139,7 +143,7 @@ def _may_poller_finish(first_attempt: TrialAnalysis, whole: EndingDiff) -> bool:
     """Return whether a program polls a table in which it could find the first attempt's unfinished work.
 
     It could find a new row, or a row that differs from the finished work. An updated row that looks finished counts
-    only if the request has work in the background.
+    only if the request has work in the background. The rows of earlier requests (`is_foreign`) never count.
     """
     rows = [row for row in first_attempt.trial.changes if row.verb == "new" or first_attempt.request.is_async]
     rows += whole.mismatch.surplus
@@ -150,6 +154,7 @@ def _may_worker_finish(first_attempt: TrialAnalysis) -> bool:
     """Return whether a worker may do the rest, because the fault came after the last commit of the API."""
     if not first_attempt.request.is_async:
         return False
+    # Walk back from the request's last message to the message of the fault.
     has_later_commit = False
     for message in reversed(first_attempt.request.messages):
         is_call_of_api = not message.is_answer and first_attempt.warm_up.role_of(message.source) == "api"
@@ -157,7 +162,7 @@ def _may_worker_finish(first_attempt: TrialAnalysis) -> bool:
             has_later_commit = True
         if message.triggers(first_attempt.trial.fault):
             return not has_later_commit
-    return True
+    return True  # The fault is at none of the usual messages, so we cannot rule it out.
 
 
 def _is_between(low: list[Change], actual: list[Change], high: list[Change], comparison: DataComparison) -> bool:
@@ -172,7 +177,10 @@ def _is_between(low: list[Change], actual: list[Change], high: list[Change], com
 
 
 def _are_values_between(low: Counter[object], actual: Counter[object], high: Counter[object]) -> bool:
-    """Return whether the total amount lies between those of two endings, and no value that both have is missing."""
+    """Return whether the total amount lies between those of two endings, and no value that both have is missing.
+
+    Each counter has the values of one column. A stock that falls by 3 lies between endings with -2 and -4.
+    """
     bounds = _total_amount(low.elements()), _total_amount(high.elements())
     if not min(bounds) <= _total_amount(actual.elements()) <= max(bounds):
         return False
@@ -191,7 +199,7 @@ def _values_by_path(rows: list[Change], comparison: DataComparison) -> defaultdi
 
 
 def _total_amount(projected_values: Iterable[object]) -> float:
-    """Return the sum of all numbers and steps, without their signs."""
+    """Return the sum of all numbers and deltas, without their signs."""
     total = 0.0
     for value in projected_values:
         number = value.size if isinstance(value, Delta) else value

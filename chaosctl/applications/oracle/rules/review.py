@@ -12,6 +12,12 @@ Three details refine that rule:
 - If a crashed database has lost committed rows, the trial fails without a declaration, because no design explains that.
 - An abort whose rows may or may not be a compensation stays a question even in declared data, because a correct refund
   is also an extra row in a table that matters.
+
+For example, `matters` names only `payments`, and a trial differs in `jobs.tries`. With that column ignored, the trial
+is right, so the user is asked about it. If a payment is doubled too, that difference remains, and fails.
+
+An *anomaly* is a violated invariant. `analysis.diffs` compares the trial with each ending, the closest first. In each
+diff, `wrong` has the *surplus* rows, which only the trial has, and the *missing* rows, which only the ending has.
 """
 
 from collections import Counter
@@ -46,6 +52,7 @@ def find_review(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Review | N
     # A question and stuck work do not rest on a difference in data. Their rows are only an illustration.
     if anomaly.type.question or anomaly.type is invariants.WORK_STUCK:
         return None
+    # Chance often explains a weak anomaly, so it fails only in data that the user has declared by name.
     names = _undeclared(anomaly.names(analysis.comparison), anomaly.rows, analysis, by_name=anomaly.type.is_weak)
     return Review(anomaly, [names]) if names else None
 
@@ -55,7 +62,7 @@ class _Explanation(NamedTuple):
 
     diff: EndingDiff
     names: list[str]
-    left: EndingDiff
+    remaining: EndingDiff
     """How the trial still differs from its closest ending once those names are ignored."""
 
     def includes(self, other: "_Explanation") -> bool:
@@ -67,7 +74,9 @@ class _Explanation(NamedTuple):
         surplus = Counter(row.table for row in self.diff.wrong.surplus if row.verb != "changed")
         missing = Counter(row.table for row in self.diff.wrong.missing if row.verb != "changed")
         extra, lacking = surplus - missing, missing - surplus
-        return not self.left.is_match, len(extra + lacking), len(self.names), len(lacking)
+        tables_with_other_count = extra + lacking
+        is_incomplete = not self.remaining.is_match
+        return is_incomplete, len(tables_with_other_count), len(self.names), len(lacking)
 
 
 def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
@@ -80,7 +89,8 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
     narrowest: list[_Explanation] = []
     for each in sorted(explanations, key=_Explanation.width):
         is_wider = any(each.includes(other) for other in narrowest)
-        if each.names and not (each.left.wrong.changes or is_wider):
+        explains_all = not each.remaining.wrong.changes
+        if each.names and explains_all and not is_wider:
             narrowest.append(each)
     if not narrowest:  # No undeclared names explain the whole difference, so take the closest ending.
         narrowest = [explanations[0]]
@@ -101,12 +111,14 @@ def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
         rest = analysis.ignoring(ignored)
         if not rest.diffs[0].wrong.changes:
             break
+        # Stay with the same ending, unless the trial now looks like an abort.
         comparable = (each for each in rest.diffs if each.abort or each.ending is diff.ending)
         rows = next(comparable, rest.diffs[0]).wrong
+    # The review shows only the rows that it asks about.
     shown = rows_that_differ_in(ignored, diff.wrong, analysis.comparison)
     if shown.changes:
         diff = diff._replace(wrong=shown)
-    return _Explanation(diff, ignored, left=rest.diffs[0])
+    return _Explanation(diff, ignored, remaining=rest.diffs[0])
 
 
 def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
@@ -115,12 +127,13 @@ def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
     We ignore as little as possible: first the columns of rows that are done, then other columns, and only then whole
     tables. Once the columns are ignored, an extra row may turn out to be the record of a clean abort.
     """
+    # A row is done if it has its usual final status, such as "paid".
     done = rows.without(row for row in rows.surplus if row.verb == "new" and not analysis.is_done(row))
     for part in (done, rows):
         names = _undeclared(differing_names(part, analysis.comparison), rows, analysis)
         if columns := [name for name in names if name not in tables_of(rows.changes)]:
             return columns
-    return names
+    return names  # No column is left, so these are the whole tables that differ in `rows`.
 
 
 def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *, by_name: bool = False) -> list[str]:
@@ -143,24 +156,25 @@ def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:
     fault = analysis.trial.fault
     if not fault.is_crash:
         return set()
-    stored: set[str] = set()
+    on_crashed_server: set[str] = set()
     for message in analysis.warm_up.all_messages():
         if message.is_sql and message.callee == fault.failed_service:
-            stored.update(message.writes)
+            on_crashed_server.update(message.writes)
 
     # A loss shows in two ways: rows of earlier requests are gone, or the request's own rows are missing.
     gone = {row.table for row in rows.surplus if row.is_foreign and row.verb == "gone"}
     lost = gone - tables_among(gone, analysis.warm_up.polled)  # A timer may purge a table that it polls.
-    has_succeeded_at_once = analysis.has_failed == [False]
+    has_succeeded_at_once = analysis.has_failed == [False]  # There was one attempt, and it did not fail.
     if has_succeeded_at_once:  # After an error, the program may have taken its rows back.
         untouched = tables_of(rows.missing) - tables_of(analysis.actual)
         lost |= tables_among(untouched, _committed_before_fault(analysis))
-    return tables_among(lost, stored)
+    return tables_among(lost, on_crashed_server)
 
 
 def _committed_before_fault(analysis: TrialAnalysis) -> set[str]:
     """Return the tables whose writes are all confirmed by the time of the message at which the fault waits."""
     messages = analysis.request.messages
+    # The messages of one transaction share the number `exchange`.
     confirmed_exchanges = set()
     for message in messages:
         if message.commits and message.is_answer:

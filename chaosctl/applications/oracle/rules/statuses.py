@@ -1,6 +1,7 @@
 """What does the status of a row say about its transaction: is it done, unfinished or aborted?
 
-Status values are inferred from the reference runs, and never hard-coded:
+A *row* here is a `Change`: the old and the new value at each *path*, which is a column or a JSON field. Status values
+are never hard-coded. We infer them from the *reference runs*, which have sent the request without a fault:
 
     a value                                                     means         such as
     with which all reference runs end                           done          "confirmed"
@@ -11,8 +12,8 @@ Any constant looks like a value for done, even a currency. So a column counts as
 was seen to be replaced. To see that, the runner reads the data after each commit of one reference run. Those readings
 are its *stages*, and `Change.passed` has the values in between.
 
-A scenario may send one route twice: once to succeed, and once to be turned down, as with a card that is declined. The
-second is a *planned abort*, and shows what a correct abort leaves behind.
+A scenario may send one *route*, such as `POST /pay`, twice: once to succeed, and once to be turned down, as with a card
+that is declined. The second is a *planned abort*, and shows what a correct abort leaves behind.
 """
 
 from collections import Counter, defaultdict
@@ -29,6 +30,7 @@ Column = tuple[str, str]
 """A table and a path."""
 
 _Values = defaultdict[Column, set[Cell]]
+"""Some values of each column. None is NULL, and an empty set means that the column has no such value."""
 
 
 class Statuses:
@@ -47,6 +49,7 @@ class Statuses:
         self._replaced_in_runs = _replaced_values(chain.from_iterable(map(self.rows_of, staged)))
         self._trials = [each for each in (*reference.trials, trial) if not each.race and each.requests[0] in staged]
 
+        # Nobody tells us which request of the route succeeds, so we take the likeliest, and compare the others with it.
         most_successful = max(staged, key=self._success_rank, default=request)
         self.planned_aborts = [name for name in staged if self._is_planned_abort(name, most_successful)]
         """The requests of this route that are undone without any fault."""
@@ -55,6 +58,7 @@ class Statuses:
         """The changes of a transaction that is done."""
         self.done_values = self._final_values[successful].copy()
         """The texts and numbers that such a transaction always leaves in each column."""
+        # A planned abort borrows these values from the successful request, except where it asks for something else.
         self.done_values |= self._own_arguments(request)
 
     def for_request(self, request: str) -> "Statuses":
@@ -113,6 +117,7 @@ class Statuses:
         if not self.done_values[column]:
             return False
         replaced = self._replaced_in_runs.get(column, set()) | self._replaced_in_trials.get(column, set())
+        # Filling in a NULL replaces nothing. The row itself may be the first to show a replaced value.
         return bool(replaced - {None}) or any(row.passed.get(path, ()))
 
     def usually_passed(self, row: Change, path: str) -> set[Cell]:
@@ -201,6 +206,7 @@ class Statuses:
         for column, replaced in self._replaced_in_runs.items():
             done = self._final_values[successful][column]
             other_values = self._final_values[request][column] - done
+            # This is a status column, in which a success ends with "paid" and this request with "declined".
             if _has_text(replaced) and done and other_values:
                 return True
         return False
@@ -240,7 +246,11 @@ class Statuses:
 
     @cached_property
     def _unfinished_values(self) -> _Values:
-        """The values that a single attempt writes and replaces, and with which no reference run ends."""
+        """The values that a single attempt writes and replaces, and with which no reference run ends.
+
+        Trials count too, because a status such as "cancelling" appears only after a fault. The rows of earlier requests
+        (`is_foreign`) do not count.
+        """
         rows = []
         for trial in self._trials:
             # A retry may take up a row that had ended as "failed", which does not make "failed" unfinished.

@@ -3,6 +3,9 @@
 Each rule is one method, which yields the changes that it explains. A change is *surplus* if only the trial has it, and
 *missing* if only the reference run has it. A row with a wrong value is both, so a rule yields both of its versions.
 
+A *reference run* has sent the request without a fault. A Redis key, a mail and a result of the user's query in
+`[expect.effects]` are rows too: their `store` says which, and their `table` is the name of the key, stub or effect.
+
 We keep a rule only as long as some recorded trial of a real program needs it
 (tests/applications/oracle/test_special_cases.py). The user decides on all other differences.
 """
@@ -23,6 +26,7 @@ from chaosctl.applications.reference.comparison import (
 )
 
 MAX_DRAWN_TOKENS = 1000
+"""Bounds the work in `_numbers_drawn` if a counter has jumped far."""
 
 Rule = Callable[[Mismatch], Iterator[Change]]
 
@@ -79,6 +83,7 @@ class Tolerances:
         missing = [change for change in mismatch.missing if self.scope.is_cache(change)]
         evicted = [change for change in surplus if change.verb == "gone"]
         filled = [change for change in surplus if change.verb == "new"]
+        # A key that is both expected and filled has a wrong value, so neither of its two versions is yielded.
         expected_keys, evicted_keys, filled_keys = tables_of(missing), tables_of(evicted), tables_of(filled)
 
         yield from evicted
@@ -115,6 +120,7 @@ class Tolerances:
                 yield from (actual, expected)
 
     def _points_to_newest_row(self, actual: Change, expected: Change, path: str) -> bool:
+        """Return whether the number at `path` is the newest key of one table, in the trial and all reference runs."""
         reference_rows = [row for row in self.comparison.reference_rows(kind_of(actual)) if path in row.cells]
         tables = set(actual.newest_of.get(path, ()))
         for row in (expected, *reference_rows):
@@ -126,6 +132,8 @@ class Tolerances:
 
         A fencing token is a counter that rises whenever a lock is taken. A failed attempt takes the lock too, so the
         token may rise further than in the reference run.
+
+        For example, `locks.token` goes from 5 to 7 instead of 6, and the request copies that 7 into `accounts.token`.
         """
         tokens = self.warm_up.tokens
         if not tokens:
@@ -135,18 +143,18 @@ class Tolerances:
         may_have_drawn_none = any(answer.is_error or answer.is_refusal for answer in self.trial.answers)
 
         def is_explained(actual: Change, expected: Change, path: str) -> bool:
-            step, expected_step = actual.step_at(path), expected.step_at(path)
+            rise, expected_rise = actual.step_at(path), expected.step_at(path)
             if (actual.table, path) in tokens:
-                return step >= expected_step or may_have_drawn_none
+                return rise >= expected_rise or may_have_drawn_none  # A request may fail before it gets the lock.
             is_copy = new_value(actual, path) in drawn_in_trial and new_value(expected, path) in drawn_in_reference
-            return is_copy and step > expected_step
+            return is_copy and rise > expected_rise
 
         for actual, expected, paths in self._pairs(mismatch):
             if paths and all(is_explained(actual, expected, path) for path in paths):
                 yield from (actual, expected)
         # An extra row that changes only tokens comes from an attempt which took the lock, and got no further.
         for row in _extra_rows(mismatch):
-            columns = {(row.table, path) for path in row.cells if path != "expires"}
+            columns = {(row.table, path) for path in row.cells if path != "expires"}  # Apart from a key's expiry.
             if columns and columns <= tokens:
                 yield row
 
@@ -157,6 +165,7 @@ class Tolerances:
         """
         trial = self.trial
         # If a failover has only held the sender's message back, no answer was lost, so a second mail is not excused.
+        # That is the case if the sender was only paused, or did not fail at all.
         is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
         if trial.has_broken_something and not is_only_held:
             yield from (change for change in self._duplicates(mismatch) if change.store == "mail")

@@ -1,6 +1,7 @@
 """Has a trial made the expected changes, but to the wrong row, in the wrong order or with the wrong date?
 
-The cells of a change leave that out, so `reference/rows.py` keeps it in the change's *traits*:
+The *cells* of a change, which are its old and new values, leave that out. So `reference/rows.py` keeps it in the
+change's *traits*, such as {"primary key": "7"}. We compare them with the *reference runs*, which had no fault:
 
     trait                                       shows
     the field of the request that names a row   a transfer in the wrong direction
@@ -23,6 +24,9 @@ from chaosctl.applications.reference.comparison import DataComparison, Mismatch,
 from chaosctl.applications.reference.names import name_of
 from chaosctl.applications.reference.rows import Trait
 
+_TraitCounts = Counter[tuple[object, str, str | None]]
+"""How often each trait occurs, by the signature of its change, its name and its value."""
+
 
 class TraitMismatch(NamedTuple):
     """The rows of the trial and of a reference run that have a trait, such as "the usual primary key"."""
@@ -36,6 +40,9 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
     """Yield each trait that a change has in all reference runs, and not in the trial.
 
     Changes are matched by their *signature*, which is their table, their verb and their compared cells.
+
+    For example, every reference run lowers the stock of product 7 by 1, and the trial lowers that of product 8. The
+    signatures are equal, but the trait "primary key" with the value 7 is lost.
     """
     runs = analysis.reference.runs_of([analysis.request.name])
     # It takes two runs to see which traits are constant. In a race of two different requests, traits cannot be
@@ -50,7 +57,7 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
         constant &= _count_traits(rows, comparison)
     lost = constant - _count_traits(actual, comparison)
     missing_changes = Counter(map(comparison.signature, expected)) - Counter(map(comparison.signature, actual))
-    has_succeeded_at_once = analysis.has_failed == [False]
+    has_succeeded_at_once = analysis.has_failed == [False]  # There was one attempt, and it did not fail.
 
     for row in expected:
         signature = comparison.signature(row)
@@ -72,8 +79,10 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
 def unexpected_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
     """Yield each row in which only an order or a time has changed, and to something that no request writes."""
     for row in analysis.reference.without_ignored(analysis.trial.changes):
-        may_be_late_work = row.is_foreign and not row.is_settled
-        if not row.has_only_traits or may_be_late_work or analysis.scope.why_left_out(row):
+        may_be_late_work = row.is_foreign and not row.is_settled  # Of an earlier request that was not over.
+        if not row.has_only_traits or may_be_late_work:
+            continue
+        if analysis.scope.why_left_out(row):  # It is noise, such as a heartbeat.
             continue
         for name in row.traits:
             if name.startswith((Trait.ORDER, Trait.TIMES)) and _is_unexpected(row, name, analysis.reference):
@@ -102,9 +111,8 @@ def _is_unexpected(row: Change, name: str, reference: ReferenceBehavior) -> bool
     return bool(known_values) and row.traits[name] not in known_values
 
 
-def _count_traits(rows: list[Change], comparison: DataComparison) -> Counter[tuple[object, str, str | None]]:
-    """Return how often each trait occurs, by the signature of its change, its name and its value."""
-    counts: Counter[tuple[object, str, str | None]] = Counter()
+def _count_traits(rows: list[Change], comparison: DataComparison) -> _TraitCounts:
+    counts: _TraitCounts = Counter()
     for row in rows:
         signature = comparison.signature(row)
         counts.update((signature, name, value) for name, value in row.traits.items())

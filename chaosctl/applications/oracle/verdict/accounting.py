@@ -1,19 +1,21 @@
 """Could a bug hide in something that was not compared? To tell, each write in the traffic is set against the changes.
 
-Something that should have been compared and was not is a *gap*, which prevents a pass. A committed write falls into one
-of four cases:
+We see a request in two ways. Its *writes* are messages in the traffic, such as "INSERT orders". Its *changes* are the
+rows that differ afterwards. Only the changes of a trial are compared with the *reference runs*, which had no fault.
 
-- It goes to a table or key that we read, and so is compared. If the write leaves no change without a fault, it must
-  leave no change in a trial either.
-- A rule leaves its changes out, as for a heartbeat. The report lists it under "Not compared", with the rule's reason.
-- It names no table or key, as when a message is published. The report lists it under "Not compared" too.
-- Any other write is a gap.
+Something that should have been compared and was not is a *gap*, which prevents a pass. What is left out for a good
+reason is only listed, under "Not compared". `WriteCoverage.add` looks for both, in this order:
 
-The changes can show gaps too:
-
-- A change has no commit in the traffic, so no fault could aim at it.
-- A request changes data only in the first run of its scenario, so its trials find the work already done.
-- A Redis key is left out because it may be a queue, but the worker has no other result. The key may be that result.
+    what it finds                                                      result
+    a store that we cannot read, such as a SQLite file                 gap
+    a Redis key that looks like a queue, but may be a job's result     gap
+    a request without changes                                          listed; a gap if it had some the first time
+    a commit that names no table, as when a message is published       listed
+    a write to a table that we cannot read                             gap
+    a change without a commit, so that no fault could aim at it        gap
+    a change that a rule leaves out, such as a heartbeat               listed
+    a value or a count that varies between reference runs              listed; a gap for calls and mails
+    an effect of `[expect.effects]` that is wrong without a fault      gap
 """
 
 from collections import defaultdict
@@ -50,7 +52,7 @@ class WriteCoverage:
     def __init__(self, ignore: Sequence[str]) -> None:
         self.gaps: list[str] = []
         self.notes: list[str] = []
-        """Sentences about the requests and writes at which no fault was aimed. They do not prevent a pass."""
+        """The report's list of what was not tested, such as "Faults in GET /orders." It does not prevent a pass."""
         self._ignore = set(ignore)
         self._not_compared: defaultdict[str, set[str]] = defaultdict(set)
 
@@ -64,9 +66,10 @@ class WriteCoverage:
         warm_up = reference.warm_up
         requests = [request for request in warm_up.requests if request.name in tested]
         without_trials = [request for request in warm_up.requests if request.name not in tested]
-        untested = [request.name for request in without_trials if request.is_safe or request.is_only_passed_on]
-        if untested:
-            self.notes.append(f"Faults in {join_names(untested)}.")
+        # The plan skips reads such as GET, and requests that go to a stub or a left-out service.
+        skipped = [request.name for request in without_trials if request.is_safe or request.is_only_passed_on]
+        if skipped:
+            self.notes.append(f"Faults in {join_names(skipped)}.")
         self.gaps += unread_stores(reference, tested)
         self.gaps += _unseen_jobs(reference, requests)
         self._add_requests_without_changes(reference, requests)
@@ -78,7 +81,7 @@ class WriteCoverage:
         for record in records:
             if set(tested).issuperset(record.requests):
                 self._add_left_out(reference.scope(record.requests), reference.without_ignored(record.changes))
-        self._add_reference_runs(reference, tested)
+        self._add_what_varies(reference, tested)
         for request in requests:
             self.gaps += unreliable_effects(reference, request)
 
@@ -106,12 +109,14 @@ class WriteCoverage:
     def _add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
         """Follow each committed write in the traffic to the table that it changes."""
         committed = _committed_calls(request)
-        exchanges_with_table = {message.exchange for message in committed if message.writes}
+        # The messages of one transaction share the number `exchange`.
+        transactions_with_table = {message.exchange for message in committed if message.writes}
         without_table = self._not_compared["Commits that name no table or key, apart from what follows from them"]
         tables: set[str] = set()
         for message in committed:
+            # A stub stands in for an outside service. Each call to it is compared as a change of its own.
             is_to_stub = reference.warm_up.role_of(message.dest) == "stub"
-            if message.commits and not is_to_stub and message.exchange not in exchanges_with_table:
+            if message.commits and not is_to_stub and message.exchange not in transactions_with_table:
                 without_table.add(f"{message.dest}: {message.label}")
             if message.is_sql:
                 tables.update(message.writes)
@@ -121,18 +126,21 @@ class WriteCoverage:
                 self._add_written_table(reference, request, table)
 
     def _add_written_table(self, reference: ReferenceBehavior, request: KnownRequest, table: str) -> None:
-        def is_one_of(tables: Iterable[str]) -> bool:
+        def has_table(tables: Iterable[str]) -> bool:
+            # A statement says "orders" where these lists may say "db/public.orders".
             return any(is_among(each, [table]) for each in tables)
 
-        is_too_large = is_one_of(reference.warm_up.too_large)
-        is_read = is_one_of(reference.warm_up.tables) and not is_too_large
+        is_too_large = has_table(reference.warm_up.too_large)
+        is_read = has_table(reference.warm_up.tables) and not is_too_large
         if is_read:
-            if not is_one_of(reference.scope([request.name]).tables):
+            is_changed = has_table(reference.scope([request.name]).tables)
+            if not is_changed:
                 reason = "Writes that change nothing, are undone, or only set a recent time to now"
                 self._not_compared[reason].add(table)
             return
         # A write to a view or a partition shows as a change of a table that no statement names.
         may_be_alias = not is_too_large and _changes_without_write(reference, request)
+        # The table may also be in a store that we cannot read, for which `unread_stores` already reports a gap.
         if may_be_alias or request.unread_stores:
             self._not_compared["Written, but not read under that name"].add(table)
         else:
@@ -168,7 +176,11 @@ class WriteCoverage:
                 self._add_times_and_orders(change)
 
     def _add_times_and_orders(self, change: Change) -> None:
-        """Add the times and the orders of arrays that the cells of a change leave out."""
+        """List the columns of a change that have a time or an array, because those are compared only in part.
+
+        A time prints as the placeholder TIME, both alone and inside a text. The `traits` of a change are further facts
+        about its row, with names such as "old value of paid_at" and "order in tags".
+        """
         times = self._not_compared["Differences in times that the clock could explain"]
         orders = self._not_compared["The order within arrays, where it varies or two requests meet"]
         for path, (_old, new) in change.cells.items():
@@ -180,7 +192,7 @@ class WriteCoverage:
             if name.startswith(Trait.ORDER):
                 orders.add(f"{change.table}.{name.removeprefix(Trait.ORDER)}")
 
-    def _add_reference_runs(self, reference: ReferenceBehavior, tested: Sequence[str]) -> None:
+    def _add_what_varies(self, reference: ReferenceBehavior, tested: Sequence[str]) -> None:
         """Add what varies between reference runs of the same requests, because no trial is held to that."""
         ways_to_send = dict.fromkeys((tuple(run.requests), run.race) for run in reference.runs)
         for requests, race in ways_to_send:
@@ -198,6 +210,7 @@ class WriteCoverage:
             if store in ("call", "mail"):
                 self.gaps.append(VARYING_CALLS.format(request=request, stub=table))
         varying_values = self._not_compared["Values that vary without a fault, such as IDs"]
+        # These are all columns that the reference runs change.
         for kind, path in comparison.projections:
             _store, table, _verb = kind
             if kind not in comparison.varying_counts and not comparison.is_exact(kind, path):
@@ -232,6 +245,7 @@ def unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> I
                 f'Without a fault, "{name}" happens {min(counts)} to {max(counts)} times for one {request.name}, so '
                 "no trial can tell what is right. Send a request of its own for each way to end."
             )
+        # An entry of `operations` must cause each effect once. A request of a scenario may rightly cause several.
         elif request.is_operation and not effect.may_repeat and max(counts, default=0) > 1:
             yield (
                 f'Even without a fault, "{name}" happens more than once for one {request.name}. '

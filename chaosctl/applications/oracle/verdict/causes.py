@@ -13,6 +13,11 @@ symptom for one request in the columns that it names, or one link on which a pro
     POST /pay, half done: receipts             POST /pay, half done: orders, receipts
     lost in a crash of broker: receipts        POST /pay, lost in a crash of broker: receipts
     stuck after reset between worker and db    the same
+
+A *symptom* is one thing that is wrong after a trial. It has `leftovers` if it asks the user about the rows of an
+aborted request. It has `choices` if it is a *difference to review*: the user has not said whether that data matters.
+
+`suspect_of` names the cause and the key, `group_by_cause` forms the findings, and `group_reviews` the questions.
 """
 
 from collections import Counter, defaultdict
@@ -47,7 +52,7 @@ These causes name no request, so that the trials of several requests can form on
 
 
 class Cause(msgspec.Struct, frozen=True):
-    """What the trials of one bug probably share."""
+    """What the trials of one bug probably share. A key has the same form, with only `name` and `subjects`."""
 
     name: str
     subjects: frozenset[str] = frozenset()
@@ -63,7 +68,7 @@ class Cause(msgspec.Struct, frozen=True):
         return f"{self.name}: {', '.join(sorted(self.subjects))}" if self.subjects else self.name
 
     def accepted_as(self, accept: Iterable[str]) -> str | None:
-        """Return the key that accepts this cause. It must name all subjects, so that it hides no new damage."""
+        """Return the entry of `accept` that covers this key. It must name all subjects, to hide no new damage."""
         for key in accept:
             name, _colon, subjects = key.rpartition(": ")
             names_all_subjects = self.subjects <= set(subjects.split(", "))
@@ -130,10 +135,12 @@ def suspect_of(trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Suspect:
         cause = key = special
     else:
         cause = key = Cause(f"{request}, {symptom.kind}", subjects)
-        if symptom.kind == "in doubt":  # One recovery job serves all requests and servers.
+        if symptom.kind == "in doubt":  # An open two-phase commit. One recovery job serves all of them.
             cause = Cause(symptom.kind)
         elif symptom.kind in _SHARED_CAUSES:
             cause = Cause(_SHARED_CAUSES[symptom.kind], subjects)
+    # Narrow the key from tables to columns: "revenue" becomes "revenue.total". A key without subjects, such as that of
+    # a stuck program, stays as it is. But the key for a server that may lose anything must name what was lost.
     if symptom.names and (key.subjects or is_lost_by_server):
         key = Cause(key.name, frozenset(symptom.names))
     return Suspect(
@@ -169,6 +176,7 @@ def _special_cause(request: str, trial: Trial, symptom: Symptom, warm_up: WarmUp
 
 def _narrowed(cause: Cause, trial: Trial, symptom: Symptom, warm_up: WarmUp) -> Cause:
     """Return the cause with its `places` and its `worker`, which tell two bugs in the same tables apart."""
+    # Only wrong data of the request itself has a `harm`.
     if not (symptom.harm and cause.subjects):
         return cause
     places = frozenset((line.name, line.trend == "less") for line in symptom.differences)
@@ -225,7 +233,7 @@ def group_by_cause(suspects: Iterable[Suspect]) -> dict[Cause, list[Suspect]]:
         subjects = frozenset().union(*(suspect.cause.subjects for suspect in group))
         cause = Cause(name, subjects)
         number = 1
-        while cause in groups:
+        while cause in groups:  # Groups that differ only in their places or their worker still need two names.
             number += 1
             cause = Cause(f"{name} ({number})", subjects)
         groups[cause] = sorted(group, key=_rank_in_group)
@@ -265,6 +273,12 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
     We begin with the *plainest* suspect, which has the fewest choices and names. A counter that differs in all trials
     then gets a group of its own, and a balance that differs beside it in a few trials gets another group, so that
     nobody ignores both with one line.
+
+    For example:
+
+        trial    choices                               settled in
+        A        [["jobs.tries"]]                      round 1, which asks about jobs.tries
+        B        [["jobs.tries", "users.balance"]]     round 2, which asks only about users.balance
     """
     left = sorted((each for each in suspects if each.symptom.choices), key=_rank_in_group)
     groups: list[ReviewGroup] = []
@@ -319,7 +333,11 @@ def _commonest_choice(choices: list[list[str]], suspects: list[Suspect]) -> list
 
 
 def _merged(by_cause: dict[Cause, list[Suspect]]) -> list[list[Suspect]]:
-    """Return the suspects in groups, where a cause joins a cause with wider damage if both are probably one bug."""
+    """Return the suspects in groups, where a cause joins a cause with wider damage if both are probably one bug.
+
+    If one fault loses an order and its receipt, and a later fault only the receipt, "missing: receipts" joins "missing:
+    orders, receipts".
+    """
     # The widest damage comes first, so that the order of the trials makes no difference.
     widest_first = sorted(by_cause, key=lambda cause: (-len(cause.subjects), _worst_rank(by_cause[cause])))
     groups: list[list[Suspect]] = []
@@ -362,7 +380,7 @@ def _rank(suspect: Suspect) -> tuple[object, ...]:
         worst_first.index(symptom.kind),
         -len(symptom.subjects),
         -len(symptom.names),
-        isinstance(suspect.fault, HalfOpenTrial),
+        isinstance(suspect.fault, HalfOpenTrial),  # An ordinary fault makes the better example.
         suspect.name,  # This only makes the order stable.
     )
 

@@ -9,8 +9,12 @@ servers, which is its *repetition*.
     unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
     a question           a finding whose verdict is "unknown" until the user answers
 
-A difference to review, whose symptom has `choices`, is a question too. It still gets a repetition, so that it is
-already confirmed if the user answers that the data matters.
+A suspect's *symptom* says what is wrong. Its *cause*, such as "missing: receipts", has a name and *subjects*, which are
+the wrong tables. Its *key* has the same form, and names the request and the columns too.
+
+If data differs, and the user has not said whether it matters, the symptom has `choices` of what to ignore. Such a
+*difference to review* is a question too. It still gets a repetition, so that it is already confirmed if the user
+answers that the data matters. A symptom with `leftovers` asks about the rows that an aborted request has left.
 """
 
 from collections import Counter
@@ -50,6 +54,7 @@ def findings_of(
 ) -> tuple[list[Finding], Counter[str]]:
     """Return the findings, the worst first, and the number of trials for each key of `expect.accept`."""
     in_plan, in_repetitions = _suspects(search, judged, expect.accept)
+    # Each repetition starts as None, for "went well", until the loop finds its suspect.
     repeated: dict[str, Suspect | None] = dict.fromkeys(_repeated_trials(search, judged))
     to_review_again = []
     for suspect in in_repetitions:
@@ -98,15 +103,16 @@ def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Coll
         if not is_answered:
             counts[judgement.ending] += 1
         elif any(each.choices for each in judgement.symptoms):
-            counts["neither"] += 1
+            counts["neither"] += 1  # The user has accepted wrong data.
         else:
-            counts["undone"] += 1
+            counts["undone"] += 1  # The user has approved what an abort leaves.
     return dict(counts)
 
 
 def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
     """Return a key that sorts failures first and questions last. Differences to review lead the questions."""
-    return finding.verdict != "fail", bool(finding.question), not finding.ignore
+    is_review = bool(finding.ignore)
+    return finding.verdict != "fail", bool(finding.question), not is_review
 
 
 def _counted(search: Search, judged: Sequence[JudgedInstance]) -> Iterator[tuple[int, int, Judgement]]:
@@ -147,7 +153,8 @@ def _suspects(
 def _after_repetitions(suspects: list[Suspect], repeated: _Repeated) -> Iterator[Suspect]:
     """Yield the suspects, with repetitions that went wrong in place of their originals.
 
-    A repetition is more reliable, because its wait for late work is never cut short.
+    A repetition is more reliable, because it waits the full time for late work. In the plan, that wait is *cut short*
+    if an earlier trial has waited for the same work in vain.
     """
     names = {suspect.name for suspect in suspects}
     wrong_again = {name: suspect for name, suspect in repeated.items() if suspect}
@@ -168,6 +175,8 @@ def _corrected(group: list[Suspect], repetition: Suspect) -> Iterator[Suspect]:
     for suspect in group:
         has_same_cause = repetition.cause.name == suspect.cause.name
         if suspect.name == repetition.name:
+            # The suspects are grouped again later. If the original lost an order and a receipt, and the repetition only
+            # the receipt, it keeps the original's cause, so that it still confirms the rest of the group.
             shows_nothing_new = has_same_cause and repetition.cause.subjects <= suspect.cause.subjects
             stays_in_group = shows_nothing_new and len(group) > 1
             yield replace(repetition, cause=suspect.cause) if stays_in_group else repetition
@@ -206,9 +215,10 @@ def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Fi
     """
     first = group.suspects[0]
     shown = replace(first, symptom=first.symptom.about(group.ignore))
+    # Only the first suspect is shown, so we offer no keys that would accept columns which the user has not seen.
     shows_all_columns = all(each.key.subjects <= first.key.subjects for each in group.suspects)
     return replace(
-        _finding(Cause("to review", frozenset(group.ignore)), [shown], {}, search),
+        _finding(Cause("to review", frozenset(group.ignore)), [shown], repeated={}, search=search),
         keys=keys_of(group.suspects) if shows_all_columns else [],
         question=f"Does the difference in {', '.join(group.ignore)} matter?",
         ignore=[*expect.ignore, *group.ignore],

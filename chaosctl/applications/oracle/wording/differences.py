@@ -4,6 +4,10 @@
     totals.votes    +2 (5 -> 7)       +1 (1 -> 2)         "totals.votes rose by 2. Without a fault, it rises by 1."
 
 Nothing is decided here. Each line shows one `Deviation`, from `rules/deviations.py`.
+
+A deviation has the *surplus* rows, which only the trial has, for the left column, and the *missing* rows, which only
+the correct result has, for the right. Its *path* is a column or a JSON field. A *step* is by how much a value has
+moved. Each sentence is formatted again later, so `{{}}` in an f-string below is the place for "Without a fault".
 """
 
 from collections import Counter
@@ -199,12 +203,15 @@ def _contrasted(actual: list[str], expected: list[str]) -> tuple[str, str]:
 
     Shortening must not hide the difference. So each text begins with the items that the other list lacks, and has room
     for the first such item.
+
+    For example, ["a", "b", "x"] and ["a", "b", "y"] give "x, a, b" and "y, a, b".
     """
 
     def text(items: list[str], others: list[str]) -> str:
         own = Counter(items) - Counter(others)
         shared = Counter(items) & Counter(others)
         ordered = [*own.elements(), *shared.elements()]
+        # If the other list is empty, even a shortened item shows the difference.
         least_chars = len(ordered[0]) + len(", ...") if own and others else 0
         return shorten(", ".join(ordered), max(MAX_SHOWN_CHARS, least_chars))
 
@@ -224,6 +231,7 @@ def _common_cells(rows: list[Change], comparison: DataComparison) -> list[str]:
         texts = {cell_text(row, path) for row in rows}
         if len(texts) == 1:
             text = texts.pop()
+            # The label of a call, such as "POST /charges", needs no name before it.
             cells.append(text if path == CALL_LABEL else f"{path} {text}")
     return cells
 
@@ -238,7 +246,7 @@ def _steps_text(steps: list[Delta], up: str, down: str) -> str:
 
 def names_text(names: Sequence[str]) -> str:
     """Return the names with commas between them. A long list is shortened to "a, b, c and 2 more"."""
-    if len(names) <= MAX_NAMES + 1:
+    if len(names) <= MAX_NAMES + 1:  # "and 1 more" would save nothing.
         return ", ".join(names)
     return f"{', '.join(names[:MAX_NAMES])} and {len(names) - MAX_NAMES} more"
 
@@ -260,10 +268,12 @@ def cell_text(change: Change, path: str) -> str:
 
 
 def _quoted(text: str) -> str:
+    """Return a recorded text as a report shows it, with words in place of the markers that the recording uses."""
+    # The recording has only digests of these words. Several digests are shown as one checksum.
     if DIGEST_MARK in text:
         count = len(WORD.findall(text))
         return f"text {text}" if count == 1 else f"text {DIGEST_MARK}{crc32(text.encode()):08x} of {count} words"
-    if ROW_REFERENCE.fullmatch(text):
+    if ROW_REFERENCE.fullmatch(text):  # A foreign key, such as "<new row>".
         return text.strip("<>")
     if text == TIME:
         return "a time"

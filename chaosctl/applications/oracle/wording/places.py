@@ -7,6 +7,9 @@ fault. It is a *clue* if it writes that data, or is the first of its kind to rea
 
 chaosctl never guesses a line of code. Each stack trace was logged by the program, either in a trial of the finding or
 after a reset at the very same message.
+
+A call `is_hit` if the fault met it or its answer, and has a `fault` only in the first case. Its `attempt` is 0 until
+the client retries. Its `fate` is what the receiver did with it, where "empty" is a success that found no row.
 """
 
 import math
@@ -67,7 +70,8 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
 
     commits = _Commits(calls, expected, trial)
     sent = [
-        Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop)) for hop in _deciding(calls, trial)
+        Statement(hop.sender, hop.receiver, hop.sql or hop.label, commits.note(hop))
+        for hop in _calls_to_show(calls, trial)
     ]
     unsent = list(_unsent(calls, expected, finding.subjects, recording))
     return replace(
@@ -102,7 +106,7 @@ def _without_startup(calls: list[Hop], expected: list[UsualMessage]) -> list[Hop
 # Statements.
 
 
-def _deciding(calls: list[Hop], trial: Trial) -> list[Hop]:
+def _calls_to_show(calls: list[Hop], trial: Trial) -> list[Hop]:
     """Return the message that the fault hit, and the most relevant ones near it, in their order and without repeats."""
     if not calls:
         return []
@@ -110,12 +114,13 @@ def _deciding(calls: list[Hop], trial: Trial) -> list[Hop]:
     relevance_at: dict[int, _Relevance] = {}
     seen = set()
     for position, hop in enumerate(calls):
+        # A statement is shown again if it comes in a retry of the client or the program, or if the fault hits it.
         identity = hop.sender, hop.receiver, hop.sql or hop.label, hop.attempt > 0, hop.is_repeated, hop.is_hit
         relevance = _relevance(hop)
         if relevance is not None and identity not in seen:
             relevance_at[position] = relevance
             seen.add(identity)
-    if isinstance(trial.fault, RaceTrial) and calls[hit].fault:
+    if isinstance(trial.fault, RaceTrial) and calls[hit].fault:  # The race held the call itself, and not its answer.
         relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.AT_FAULT)
     best_first = sorted(relevance_at, key=lambda position: (relevance_at[position], abs(position - hit)))
     return [calls[position] for position in sorted(best_first[:MAX_STATEMENTS])]
@@ -125,14 +130,14 @@ def _relevance(hop: Hop) -> _Relevance | None:
     if hop.is_hit:
         return _Relevance.AT_FAULT
     is_first_attempt = not hop.attempt
-    rolls_back_branch = hop.label in ("ROLLBACK PREPARED", "XA ROLLBACK")
+    rolls_back_branch = hop.label in ("ROLLBACK PREPARED", "XA ROLLBACK")  # Of a two-phase commit.
     if rolls_back_branch or (hop.is_deciding and is_first_attempt):
         return _Relevance.DECIDING
     if hop.is_deciding or (hop.is_clue and not hop.is_read):
         return _Relevance.RELATED
     writes_or_locks = hop.label.startswith(("INSERT", "UPDATE", "DELETE")) or hop.label.endswith("FOR UPDATE")
-    is_step = writes_or_locks or hop.commits or not hop.sql
-    if is_step and is_first_attempt:
+    may_change_data = writes_or_locks or hop.commits or not hop.sql  # Outside SQL, any call counts.
+    if may_change_data and is_first_attempt:
         return _Relevance.OTHER_STEP
     return None
 
@@ -174,10 +179,11 @@ def _unsent(
 ) -> Iterator[Statement]:
     """Yield the expected writes to the wrong tables and stubs that no attempt has sent."""
     for message in expected:
-        if message.is_answer or message.nth != 1:
+        if message.is_answer or message.nth != 1:  # A statement in a loop is listed once.
             continue
         writes_wrong_table = any(is_among(subject, [*message.writes, message.dest]) for subject in subjects)
         if writes_wrong_table and not any(_matches(hop, message) for hop in calls):
+            # Different statements may share a label such as "UPDATE orders". We quote SQL only if there is just one.
             statements = list(_sql_by_label(recording).get(message.label, ()))
             text = statements[0] if len(statements) == 1 else message.label
             yield Statement(message.source, message.dest, text, "never sent")
@@ -303,6 +309,7 @@ def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> 
     for trace, occasion in _traces(trial, names, injected):
         new_positions = [position for position, frame in enumerate(trace.frames) if frame not in known]
         if new_positions:
+            # The innermost frame comes first.
             up_to_last_new = trace.frames[: new_positions[-1] + 1]
             logged.append(LoggedTrace(trace.service, trace.error, up_to_last_new, occasion))
             known.update(trace.frames)
@@ -315,6 +322,7 @@ def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tup
     If chaosctl has provoked a trace only to find the line of a message, those words and the trace's error are empty.
     """
     for other in others:
+        # This is the extra reset at the same message, which is made if the trial itself logs no useful trace.
         if other.fault == trial.reset_for_stacks and (trace := _trace_at_fault(other)):
             yield replace(trace, error=""), ""
     if trace := _trace_at_fault(trial):

@@ -2,6 +2,10 @@
 
 A wrong remedy is worse than no remedy, so a finding gets a remedy only if the evidence fits. A question to the user
 gets no remedy, because the behavior may be intended.
+
+A *symptom* is what is wrong after a trial. Its `kind` says how the data or the program looks, such as "doubled" or
+"stuck". Its `harm` says what that means for the client, such as NOT_ATOMIC if a failed request has left data. Its
+`subjects` are the wrong tables, keys and stubs. A *commit* is any message that asks for a lasting change.
 """
 
 from typing import NamedTuple
@@ -54,6 +58,7 @@ def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
     if symptom.is_question:
         return ""
     crashed = warm_up.services.get(trial.fault.failed_service)
+    # The crashed server is not durable, and has lost rows of this request or of earlier ones.
     if crashed and crashed.why_it_forgets and symptom.kind in ("harms others", "lost"):
         return _DURABLE
     if symptom.kind == "stuck" and trial.waiting.outage:
@@ -66,18 +71,24 @@ def remedy_for(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
 
 
 def _for_hold(symptom: Symptom, trial: Trial) -> str:
-    """Return the remedy that follows from how a message was held, if any. That tells more than the damage does."""
+    """Return the remedy that follows from how a message was held, if any. That tells more than the damage does.
+
+    A trial may keep a message back `until` some event in the application, such as a compensation, a timer or a poll.
+    """
     has_outlasted_lock = trial.hold.expired_lock or trial.has_stalled_leader
     if has_outlasted_lock and symptom.kind in ("race", "doubled"):
         return _FENCING
     is_leader_healthy = trial.is_failover and not trial.hits_active_replica
-    if is_leader_healthy and symptom.kind == "doubled":
+    if is_leader_healthy and symptom.kind == "doubled":  # A second replica has worked beside the leader.
         return _ONE_LEADER
-    came_after_compensation = trial.until == "compensation" and not trial.hold.not_outlasted
+    has_event_come = not trial.hold.not_outlasted
+    came_after_compensation = trial.until == "compensation" and has_event_come
     if came_after_compensation and symptom.kind in ("not undone", "unfinished"):
         return _BARRIER
-    if trial.until == "timer" and not trial.hold.not_outlasted and symptom.kind not in ("stuck", "deadlock"):
+    # A timer gave the transaction up, which then committed all the same. That explains wrong data, but no blocking.
+    if trial.until == "timer" and has_event_come and symptom.kind not in ("stuck", "deadlock"):
         return _ONE_OUTCOME
+    # A reader has polled a later row first, and so has skipped the held row.
     if trial.until == "poll" and symptom.kind == "race":
         return _CURSOR
     return ""
@@ -110,6 +121,7 @@ def _footprint_of(trial: Trial, warm_up: WarmUp) -> _Footprint:
 def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
     """Return the remedy that suits the request's stores, because a transaction helps only within one database."""
     footprint = _footprint_of(trial, warm_up)
+    # If the loser of a race has left half of its work, it needs a transaction rather than a lock.
     lacks_transaction = symptom.harm is DataHarm.NOT_ATOMIC and footprint.has_separate_commits
     if trial.race and not lacks_transaction:
         return _for_race(symptom, footprint.messages)
@@ -126,13 +138,13 @@ def _for_harm(symptom: Symptom, trial: Trial, warm_up: WarmUp) -> str:
 
 
 def _for_missing_work(symptom: Symptom, footprint: _Footprint, request: KnownRequest) -> str:
-    if any(commit.is_prepare for commit in footprint.commits):
+    if any(commit.is_prepare for commit in footprint.commits):  # The request uses two-phase commit.
         return _DECISION
     if footprint.uses_one_store:
         if footprint.commits[0].is_sql:
             return _ONE_TRANSACTION
         return _ONE_COMMAND if footprint.has_separate_commits else ""
-    if symptom.kind == "doubled":
+    if symptom.kind == "doubled":  # A failed attempt has left extra rows, and the remedies below only prevent losses.
         return ""
     return _LATE_ACK if request.is_async else _OUTBOX
 

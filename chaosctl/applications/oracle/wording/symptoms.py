@@ -10,6 +10,9 @@ The template for all but the first part stands beside its invariant, in `rules/i
 
 An *anomaly* is a violated invariant. An *ending* is a correct way to end with which the trial was compared, such as
 "Without a fault" above (`rules/endings.py`).
+
+A *difference to review* is in data of which the user has not said whether it matters. In an *abort*, the application
+gives a request up, and must undo its work. *Partial work* is what a failed attempt has left beside a successful one.
 """
 
 from collections.abc import Iterable
@@ -72,6 +75,7 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def about(self, names: list[str]) -> "Symptom":
         """Return this symptom with the differences in these tables and columns first, also in its title."""
         tables = {line.table for line in self.differences if any(is_inside(name, [line.table]) for name in names)}
+        # For ["stock.count"], that column comes first, then the rest of `stock`, and then the other tables.
         lines = sorted(self.differences, key=lambda line: (line.table not in tables, not is_inside(line.name, names)))
         title = self.title
         if self.title_parts:
@@ -97,11 +101,13 @@ def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
     if differences or trial.race:
         details += how_held(trial)
     details += absence_details(trial, is_repeated=anomaly.type is invariants.TOO_MUCH)
+    # If other endings fit just as well, add the lines that only they have, each marked with its ending.
     for diff in anomaly.other_endings:
         shown = {line.name for line in differences}
         differences += [
             line.against(diff.ending) for line in _differences_from(diff, analysis) if line.name not in shown
         ]
+    # The question of a review takes the field `doubt`, so a real doubt moves to the details.
     if diagnosis.choices and diagnosis.doubt:
         details.append(diagnosis.doubt)
     question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question
@@ -213,7 +219,7 @@ def _missing_work_text(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> str
 
 
 def _title_of_partial_work(between: Between, analysis: TrialAnalysis) -> str:
-    """Return the title for a trial that violates `changes_match_an_ending`, and has two `endings_around` it."""
+    """Return the title for a trial that violates `changes_match_an_ending`, and lies between two endings."""
     sent = _how_sent(analysis.trial)
     changed = _wrong_columns_text(between.none, analysis)
     lacking = _wrong_columns_text(between.whole, analysis)
@@ -239,14 +245,18 @@ def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
 def _differences(
     anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis
 ) -> list[DifferenceLine]:
-    """Return the lines of the table, in the order that suits the title."""
+    """Return the lines of the table, in the order that suits the title.
+
+    The title quotes the first line.
+    """
     differences = differences_of(deviations, analysis.comparison)
     if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
         differences.sort(key=lambda difference: difference.table == anomaly.facts["table"])
-    elif anomaly.type is invariants.NOT_UNDONE:
+    elif anomaly.type is invariants.NOT_UNDONE:  # A number that was put back too far comes first.
         columns = reversed_columns(anomaly, analysis)
         differences.sort(key=lambda difference: difference.name not in columns)
     elif anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
+        # An unfinished status reads 'stays "trying"'. For stuck work, it also comes first.
         columns = set()
         for row in anomaly.rows.surplus:
             columns.update(f"{row.table}.{path}" for path in analysis.unfinished_paths(row))
@@ -270,6 +280,7 @@ def _first_differences(diffs: Iterable[EndingDiff], analysis: TrialAnalysis) -> 
     """Return one sentence for each ending, about the trial's most important difference from it."""
     sentences = []
     for diff in diffs:
+        # Beside "Sent twice without a fault", the words "Without a fault" would be ambiguous.
         ending = Ending.ONCE if diff.ending is Ending.NO_FAULT else diff.ending
         if differences := _differences_from(diff, analysis):
             sentences.append(differences[0].sentence.format(ending))

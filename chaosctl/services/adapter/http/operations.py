@@ -3,7 +3,8 @@
     read = { get = "/kv/{key}", answer = "value" }
 
 With this, a client's read of the key 7 becomes `GET /kv/7`, and for the body `{"value": 5}` it returns 5. An operation
-that does not succeed raises Refused or Indeterminate, as `exchange.py` decides.
+that does not succeed raises Refused or Indeterminate, as `exchange.py` decides. An `Exchange` is one request together
+with its response.
 
 There are two kinds of operations. *Standard* operations, such as this read, belong to one of chaosctl's workloads. The
 user's *own* operations have any name, such as "order". A request from a scenario, which is a test of the user, counts
@@ -83,6 +84,7 @@ class HttpOperations(ABC):
         is_logged_out = (
             self.options.login and response.status == HTTPStatus.UNAUTHORIZED and "preflight" not in operation
         )
+        # The file's `missing` comes first: if it matches this response, the 401 means "no value".
         if is_logged_out and not exchange.is_missing:
             raise Refused(exchange.summary)  # The next operation logs in again.
         return exchange
@@ -93,6 +95,8 @@ class HttpOperations(ABC):
         if self._uses_id_placeholder and "id" not in values:
             values["id"] = str(UUID(int=self._id_random.getrandbits(128), version=4))
 
+        # A service that outlives the run may still have old keys, so each run gets a prefix. With the prefix 3, the key
+        # 7 becomes 3000007, and "a" becomes "a-3". The prefix 0 changes nothing.
         prefix = self.options.key_prefix
         key = operation.get("key")
         if prefix and key is not None:
@@ -125,6 +129,8 @@ class StandardOperations(HttpOperations):
         expected = msgspec.convert(operation["preflight"], Expectation) if operation["preflight"] else None
         try:
             exchange = self.send(session, operation)
+            # `_value_of` would take a 400 or 422 for one of the healthy `REFUSALS`. But the service has no reason to
+            # refuse this operation, so the body must be wrong.
             if operation.get("is_valid") and exchange.status in BAD_BODY_STATUSES:
                 exchange.raise_unless_succeeded()
             return _value_of(name, exchange, expected)
@@ -205,5 +211,6 @@ def _relay(session: HttpSession, operation: Operation) -> str:
     if status >= HTTPStatus.BAD_REQUEST:
         is_usual = operation["refusals"] is None or status in operation["refusals"]
         is_outage = response.is_outage or not is_usual
+        # A Refused without an error code counts as an outage.
         raise Refused(f"status {status}", None if is_outage else ErrorCode.PRECONDITION_FAILED, status=status)
     return str(operation["id"])

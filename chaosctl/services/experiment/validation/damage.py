@@ -28,11 +28,12 @@ def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
     groups = {**experiment.network.regions, **experiment.system.nodes_by_service_role(), "all": all_nodes}
 
     def nodes_of(names: Collection[TargetEntry]) -> set[str]:
+        """Return the nodes that these entries are certain to choose. "leader" or a random draw adds none."""
         nodes: set[str] = set()
         for name in names:
             if isinstance(name, str):
                 nodes.update(groups.get(name, [name]))
-        return nodes
+        return nodes.intersection(all_nodes)
 
     wiped: set[str] = set()
     for crash in crashes.values():
@@ -47,13 +48,15 @@ def check_damaged_minority(scope: Scope[ServiceExperiment]) -> None:
             if not crash.damage:
                 continue
             # With several services, a target such as "random" may choose a node of any service. So a crash counts for
-            # this service only if it names one of its nodes.
-            if not is_only_service and nodes_of(target_names(crash.target)).isdisjoint(nodes):
+            # this service only if it mentions one of its nodes. Unlike `target_entries`, `target_names` includes the
+            # candidates of a draw, such as "one of db-1 and db-2".
+            mentioned = nodes_of(target_names(crash.target))
+            if not is_only_service and mentioned.isdisjoint(nodes):
                 continue
             entries = target_entries(crash.target)
             harmed |= nodes_of(entries).intersection(nodes)
-            count = max(len(harmed), 1)
-            if is_only_service:
+            count = max(len(harmed), 1)  # The crash harms a node even if we cannot tell which, as with "leader".
+            if is_only_service:  # Then every node that the target draws belongs to this service.
                 count = max(count, _least_count(entries, len(nodes)))
             if count > limit:
                 scope.diagnostics.add(("faults", number, "disk"), _problem(crash, count, limit, len(nodes)))
@@ -64,6 +67,7 @@ def _least_count(entries: list[TargetEntry], node_count: int) -> int:
     """Return how many different nodes a target is certain to choose.
 
     An entry such as "random" or "minority" draws nodes that the earlier entries have not chosen, so these draws add up.
+    For example, ["leader", "random"] is two nodes, but ["random", "leader"] may be only one.
     """
     draw_sizes: dict[TargetEntry, int] = {
         "majority": majority(node_count),
