@@ -55,7 +55,7 @@ class LateWork:
         # What the last look has shown.
         self._observation = Observation()
         self._waiting = Waiting()
-        self._reason = Wait()  # Why the oracle wants to wait. If its `cause` is empty, the changes look final.
+        self._reason = Wait()  # Why the oracle wants to wait. Without a `cause`, only jobs may be unfinished.
         self._cause = ""
         self._while_stuck = Observation()  # The last reading of a wait that ended with work missing and pending.
 

@@ -251,7 +251,7 @@ class MoreReferences:
 
         the trial                                         what is sent again
         differs only in traits                            its first request, up to a whole series
-        differs, after a full wait for late work          its request alone, and the two of its retry or race
+        differs, after a full wait for late work          its request unless it races, and the two of a retry or race
         differs after a short wait, or may have harmed    each of its requests, once
         """
         differs_in = advice.differs_in if isinstance(advice, SampleAgain) else None

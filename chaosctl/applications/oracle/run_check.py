@@ -20,7 +20,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.verdict.accounting import unread_stores, unreliable_effects
+from chaosctl.applications.oracle.verdict.accounting import WriteCoverage, unread_stores, unreliable_effects
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, group_reviews, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
@@ -105,11 +105,13 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
     if not injected:
         return f"The trial did not happen: {trials[0].not_injected_reason}."
     requests = list(chain.from_iterable(trial.requests for trial in injected))
-    gaps = list(unread_stores(reference, requests))
-    for name in requests:
-        gaps += unreliable_effects(reference, reference.warm_up.request(name))
-    if gaps:
-        return gaps[0]
+    coverage = WriteCoverage(ignore=())  # `reference` knows what is ignored, and we list nothing here.
+    coverage.gaps += unread_stores(reference, requests)
+    for request in map(reference.warm_up.request, requests):
+        coverage.gaps += unreliable_effects(reference, request)
+        coverage.add_writes(reference, request)
+    if coverage.gaps:
+        return coverage.gaps[0]
     for trial in injected:
         # A trial that holds a message until some timer fires has tested nothing if that timer never fired.
         if timer := not_outlasted(trial):

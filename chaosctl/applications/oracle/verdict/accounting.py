@@ -14,7 +14,7 @@ reason is only listed, under "Not compared". `WriteCoverage.add` looks for both,
     a write to a table that we cannot read                             gap
     a change without a commit, so that no fault could aim at it        gap
     a change that a rule leaves out, such as a heartbeat               listed
-    a value or a count that varies between reference runs              listed; a gap for calls and mails
+    a value or a count that varies between reference runs              listed; a gap for a count of calls or mails
     an effect of `[expect.effects]` that is wrong without a fault      gap
 """
 
@@ -75,7 +75,7 @@ class WriteCoverage:
         self._add_requests_without_changes(reference, requests)
         self._not_compared["Tables that are too large"].update(warm_up.too_large)
         for request in requests:
-            self._add_writes(reference, request)
+            self.add_writes(reference, request)
             self._add_unexplained_changes(reference, request)
         records: list[ReferenceRun | Trial] = [*reference.runs, *trials]
         for record in records:
@@ -106,7 +106,7 @@ class WriteCoverage:
         names = [request.name for request in without_changes]
         self._not_compared["Requests without a change that could be compared"].update(names)
 
-    def _add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
+    def add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
         """Follow each committed write in the traffic to the table that it changes."""
         committed = _committed_calls(request)
         # The messages of one transaction share the number `exchange`.
