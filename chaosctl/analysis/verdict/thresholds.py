@@ -201,7 +201,10 @@ def _rate_advice(threshold: Threshold, value_s: float, width_s: float, demand: D
     """Advise the rate at which bounds that are now `width_s` apart would no longer reach the threshold."""
     if threshold.max == 0:
         return "No rate can prove a time of 0, so set `max` to the longest that you would accept."
-    limit_s = min(filter(None, (threshold.min, threshold.max)), key=lambda limit: abs(limit - value_s))
+    limits_s = [limit for limit in (threshold.min, threshold.max) if limit]
+    if not limits_s:
+        return "No rate can tell a very short time from 0, so set `min` to the shortest that you expect."
+    limit_s = min(limits_s, key=lambda limit: abs(limit - value_s))
     if demand.has_rate:
         margin_s = max(abs(limit_s - value_s), MIN_MARGIN * limit_s)
         rate = RATE_HEADROOM * width_s / margin_s * len(demand.calls) * NS_PER_S / demand.phases.end_ns

@@ -208,3 +208,10 @@ def test_suggested_commands_run(tmp_path, monkeypatch, experiment, results):
         suggested = map(shlex.split, re.findall(r"(?:[Nn]ext|metrics):? +chaosctl (.+)", result.stdout))
         commands += [arguments for arguments in suggested if arguments not in commands]
     assert len(commands) > 1
+
+
+def test_a_threshold_that_expects_any_downtime_is_asked_for_a_length(simulate):
+    run = simulate(STORE, seed=1, overrides=['expect.thresholds=["downtime > 0"]'])
+    assert run.verdict == "unknown"
+    assert "set `min` to the shortest" in run.why
+    assert simulate(STORE, seed=1, overrides=['expect.thresholds=["downtime > 500ms"]']).verdict == "fail"
