@@ -159,7 +159,8 @@ class _Series:
         if self._has_surveyed:
             yield from self.points.notes()
         else:
-            why = self._why_no_points or "the time was used"
+            why_ended = "a run failed first" if self.state.has_failed else "the time was used"
+            why = self._why_no_points or why_ended
             yield f"Not tried: crash points ({why})."
         if not self._spent_s[DRAWN_STEPS]:
             yield "Not tried: random steps. They need time after the default plan, such as --time 10m."

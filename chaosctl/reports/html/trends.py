@@ -88,9 +88,10 @@ def of_runs(newest: StoredRun, earlier: Sequence[Path]) -> list[Trend]:
     runs = [(folder, *_results_or_nothing(folder)) for folder in earlier[-(MAX_RUNS - 1) :]]
     runs.append((newest.folder, newest.verdict, newest.metrics))
     summary = summary_of(newest)
+    availability = [row for row in summary.metrics if row.name == "availability"]
     plots = [
         Trend(row, unit_of(newest, row.name), [_sample_of_run(row.name, *run) for run in runs])
-        for row in (summary.downtime, *summary.metrics[:1])
+        for row in (summary.downtime, *availability[:1])
     ]
     return [Trend(summary.consistency), *plots]
 

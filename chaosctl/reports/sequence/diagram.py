@@ -144,8 +144,8 @@ class Diagram:
             return steps[position].rank, distance, -position  # In a tie, the later step wins.
 
         def keep_if_room(positions: set[int]) -> None:
-            # Each gap that hides an arrow takes a row for its mark. Of 8 arrows, keeping 2, 3 and 6 takes five rows:
-            # 2, 3, "2 more arrows", 6, "1 more arrow". What precedes the first row gets no mark.
+            # Each gap that hides an arrow takes a row for its mark. Of arrows 1 to 7, keeping 2, 3 and 6 takes five
+            # rows: 2, 3, "2 more arrows", 6, "1 more arrow". What precedes the first row gets no mark.
             gaps = pairwise([*sorted(kept | positions), len(steps)])
             marks = sum(arrows_before[below] > arrows_before[above + 1] for above, below in gaps)
             if len(kept | positions) + marks <= limit:

@@ -96,7 +96,7 @@ def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckRes
         return ""  # Only clean stops did damage. The data has survived each kill, so the design means to keep it.
     if any(crash.disk != POWER_CUT for crash in crashes):
         return "no-durability"
-    return "no-power-safety" if "progress" in failed else "no-fsync"
+    return "no-fsync"
 
 
 def _fault_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:

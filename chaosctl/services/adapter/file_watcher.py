@@ -170,14 +170,16 @@ class FileWatcher:
                 return
             # Before Linux 5.19, SIGSTOP would interrupt the held call. There we must let the call go first, and stop
             # the programs as soon after it as we can.
-            if side == "post" and signals_interrupt_held_calls():
+            answers_first = side == "post" and signals_interrupt_held_calls()
+            if answers_first:
                 answer(filter_fd, call)
             for pid in descendants(os.getpid()):
                 signal_tree(pid, signal.SIGSTOP)
             if step.call == "tear":
                 note_tail(Path(self._folder), step.path)
             if side == "post":
-                answer(filter_fd, call)  # A second answer does nothing.
+                if not answers_first:
+                    answer(filter_fd, call)
                 _wait_until_stopped(call.thread_id)
                 self._remember(step)
             self._report_point(armed, step, side)

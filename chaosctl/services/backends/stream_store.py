@@ -146,7 +146,7 @@ class StreamStore:
         for key, value in (changes | self._dirty).items():
             if value is None:
                 self._cache.pop(key, None)
-            elif not key.startswith(EVENT_TABLE):
+            elif not key.startswith(f"{EVENT_TABLE}/"):
                 self._cache[key] = value
 
     # The connection
