@@ -6,8 +6,13 @@ In a built-in pattern, the key `message` names a type of message. A user's own s
 there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset,
 half-open and status can pick such a message out of its stream (`can_hit_one_message`).
 
-The network is asked twice about such a message: first with its label as the type, and then about its bytes, whose type
-is TCP_DATA. `Effect.selects_by_label` says that an effect is meant for the first of these.
+Such a message passes the model of the network twice, so the filter of an effect can be called in two ways:
+
+    effect.matches("api", "db", "COMMIT")    for the labelled message, only if the effect `selects_by_label`
+    effect.matches("api", "db", TCP_DATA)    for the bytes that carry it
+
+Each time that a fault strikes, `choose_target` builds an effect with that filter, and the kind's `impose` adds what
+happens to the messages. It also notes the chosen nodes, its `Hit`, from which `clause` later words a report's sentence.
 """
 
 import sys
@@ -104,8 +109,9 @@ class LinkFault(Fault):
     def affects_clients(self) -> bool:
         """Whether the fault applies to the requests of a service's clients, and not to the traffic between nodes.
 
-        That is so if `from` or `to` names only clients. It is also so if the fault selects certain messages, because
-        chaosctl sees no single messages between the nodes.
+        That is so if `from` or `to` names only clients. We also assume it if the fault selects certain messages,
+        because without labels, the only single messages that chaosctl sees are those of clients. This property is thus
+        true for a fault that selects a label too, and a caller that allows labels must test for that itself.
         """
         if self.selects_messages:
             return True
@@ -515,6 +521,7 @@ class Reset(LinkFault):
         matches_link = effect.matches
 
         def matches(source: str, dest: str, message_type: str) -> bool:
+            # A message comes by twice, as a label and as bytes. Only one of the two may reset its connection.
             is_label = message_type != TCP_DATA
             return is_label == effect.selects_by_label and matches_link(source, dest, message_type)
 

@@ -1,6 +1,12 @@
 """Estimates between which values a metric of a disturbed run would have been on an idle machine.
 
-A delay (see `machine.py`) can move a value in both directions, but not equally far:
+A busy machine disturbs a run in three ways, which `machine.py` describes:
+
+- A *delay* is a time in which a process waited for a processor or the disk (`MachineBusy`).
+- *Lateness* is how much later than planned the messages arrived, on average (`MessagesLate`).
+- *Lag* is how much too late chaosctl sent operations (`RateNotKept`).
+
+A delay can move a value in both directions. It *hides* its own length, and *harms* DELAY_COST times as much:
 
     delay      ▓▓▓▓
     hidden     |--|                  The system may have failed here unseen, so the value may be too good.
@@ -53,11 +59,12 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
     stretch = 1 + _lateness_ns(recording) / FASTEST_LINK_NS  # Late messages slow the system by up to this factor.
     are_messages_on_time = stretch == 1
 
+    # In general, `harmed` extends the range towards better values, and `hidden` towards worse ones.
     low, high = 0.0, inf  # If no case fits, the machine can explain any value.
     match metric.unit, metric.better:
         case "s" | "ms", "lower":
             unit_ns = NS_PER_UNIT[metric.unit]
-            low, high = measured.bounds or (value, value)
+            low, high = measured.bounds or (value, value)  # Some durations are only known to lie between two bounds.
             low -= harmed.time_ns / unit_ns
             high += hidden.time_ns / unit_ns
             if isinstance(metric, LatencyP50):  # All other percentiles are its subclasses.
@@ -78,6 +85,7 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
             low = value * (1 - hidden.share)
             high = _extrapolated(value * stretch, harmed.share)
         case "operations", _ if are_messages_on_time:  # Each harmed operation may have ended in another way.
+            # If 90 samples remain after a tenth was harmed, there may have been 100, so the count may be off by 10.
             touched = _extrapolated(measured.samples, harmed.share) - measured.samples
             low, high = value - touched, value + touched
         case _, "lower":  # A cost, such as elections. A delay can cause any number of elections, or hide one.
@@ -115,6 +123,8 @@ def _hidden_spans(recording: Recording) -> list[Span]:
     A delay that lets no timeout expire only postpones work. That helps an operation only if it is postponed past the
     end of a fault or of an outage. So such a delay hides nothing while no fault changes, and all operations succeed.
     """
+    # `changes` has the moments at which a fault changed, and the spans of operations without a timely answer.
+    # The extra nanosecond keeps a span from being empty.
     changes = [(row.time, row.time + 1) for row in recording.faults]
     changes += [(call.due_ns, call.ended_ns + 1) for call in workload_calls(recording) if not call.is_in_time]
     changes = merge_spans(changes)
@@ -125,6 +135,7 @@ def _hidden_spans(recording: Recording) -> list[Span]:
             is_timeout_known = bool(event.timeout_key)
             # On a saturated machine, a recorded delay is no single wait, but a whole time without enough CPU.
             is_short = is_timeout_known and length_ns <= event.timeout_ns and not event.is_saturated
+            # A short delay counts only near a change: from one length before the delay to the end of its harm.
             surroundings = (round(start_ns - length_ns), round(start_ns + DELAY_COST * length_ns))
             if not is_short or overlapping_spans(changes, surroundings):
                 hidden.append((round(start_ns), round(start_ns + length_ns)))
@@ -147,6 +158,7 @@ def _harmed_spans(recording: Recording) -> list[Span]:
     for selection in demand_of(recording).by_slice:
         if selection.phase != ALL:
             continue
+        # Blame a delay for an outage if it came while the outage's first operation could still have been answered.
         under_way_ns = _slowest_answer_ns(recording, selection)
         outages += [
             outage.span

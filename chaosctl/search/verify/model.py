@@ -9,6 +9,11 @@ The model leaves those out, and notices when a role uses them. The `audit` tests
 
 A *reaction* is what a node does with one input: the messages that it sends, the *observations* that checks can read,
 and its next state. On the way it passes *points*, which are the places in its code where a crash can cut it off.
+
+A *fingerprint* is a hash of all that a node remembers. Equal fingerprints mean the same state. A node's *variables* are
+much less: only the values that its roles show to the pattern's invariants.
+
+The search calls `StateSpace.react`. If the reaction is not known yet, that runs the node on a `ModelMachine`.
 """
 
 import re
@@ -40,12 +45,20 @@ from chaosctl.search.verify.order import Position
 from chaosctl.search.verify.scope import BoundedSystem, CannotVerify
 
 Input = int
-"""What happens to a node: the number of a message from 0 up, or one of the following."""
+"""What happens to a node: a message, a restart, a sync or a timer. The range of the number tells which:
+
+    0 and up             the message with this index in `StateSpace.messages` arrives
+    RESTART              the node starts, after a crash if it was running
+    SYNC                 its disk finishes a sync
+    FIRST_TIMER - n      the timer with index n in `NodeState.timers` fires
+    FIRST_POINT - n      no real input, but the mark of a crash (see below)
+
+So `taken > FIRST_POINT` tests for a real input, and among those, `taken <= FIRST_TIMER` tests for a timer.
+"""
 
 RESTART = -1
 SYNC = -2
 FIRST_TIMER = -3
-"""The node's second timer is FIRST_TIMER - 1, and so on."""
 
 FIRST_POINT = -1_000_000
 """Marks a crash in the middle of the previous input, at the first point that the node passes.
@@ -99,6 +112,7 @@ class NodeState:
         self.lasting = machine.lasting_fingerprint()
         """The fingerprint of what survives a crash."""
         self.order = machine.order.copy()
+        """Tells which messages may arrive next, if links keep their order."""
         self.is_syncing = machine.is_syncing
         self.timers = tuple(function for function, _ in machine.timers())
         """The function that waits for each timer."""
@@ -123,7 +137,7 @@ class Reaction(NamedTuple):
     messages: tuple[int, ...]
     observations: tuple[NodeObservation, ...]
     only_ends_a_task: bool
-    """Whether a timer woke a task that found nothing left to do. The node can do no more than if the task slept on."""
+    """Whether a timer woke a task that found nothing left to do. The search may skip such a timer."""
     points: tuple[PassedPoint, ...]
     variables: frozenset[bytes]
     """Each value that the node's variables had during the reaction, as JSON, read after each step of a task."""
@@ -233,12 +247,14 @@ class StateSpace:
     def _try(self, state: NodeState, taken: Input) -> Reaction:
         """Run the node's code for an input in this state, and return its reaction.
 
-        For a timer, we first compute the fingerprint that the node would have without that timer and its task. If the
-        node silently ends up with just that fingerprint, the timer has only ended a task.
+        A timer may wake a task that simply returns, such as the timeout of a request that is already answered. To
+        detect that, we first compute the fingerprint that the node would have without the timer and its task. If the
+        node ends up with just that fingerprint, and has no output, the reaction `only_ends_a_task`.
         """
         machine = self._machine_in(state)
         without_timer = machine.fingerprint(without=taken) if taken <= FIRST_TIMER else None
         messages, observations = machine.take(taken)
+        # The node turns out to depend on the time, so it must be learned anew with a running clock (see `unstarted`).
         if machine.has_read_clock and not self.unstarted[state.node].has_clock:
             self.unstarted[state.node] = self._unstarted(state.node, has_clock=True)
         key = machine.fingerprint()
@@ -463,6 +479,7 @@ class ModelMachine(Machine):
         return self._now_ns
 
     def route(self, line: bytes) -> bytes | None:
+        """Collect a line of output as a message, point or observation. Return it if the node sent it to itself."""
         if self._message_ids is not None:
             line = _AUDIT_ID.sub(b"0", line)
         envelope = decode_envelope(line)

@@ -9,6 +9,8 @@ change's *traits*, such as {"primary key": "7"}. We compare them with the *refer
     the order in an array                       steps that were swapped
     the times in a text, an array or a number   a wrong date in a mail
 
+An update `has_only_traits` if none of its cells differ, as when it only reorders an array.
+
 Reference runs may agree on a trait by chance: a hash seed fixes an order until the next restart, and two sequences may
 count side by side. So a trait that differs fails only in data that the user has named.
 """
@@ -29,7 +31,7 @@ _TraitCounts = Counter[tuple[object, str, str | None]]
 
 
 class TraitMismatch(NamedTuple):
-    """The rows of the trial and of a reference run that have a trait, such as "the usual primary key"."""
+    """A trait, such as "the usual primary key". `rows` lists who has it: first in the trial, then without a fault."""
 
     description: str
     rows: Mismatch
@@ -51,6 +53,7 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
         return
     comparison = analysis.comparison
     actual = analysis.scope.own_with_traits(analysis.trial.changes)
+    # The first run supplies the expected rows. The others only show which of their traits are constant.
     expected, *other_runs = [analysis.scope.own_with_traits(run.changes) for run in runs]
     constant = _count_traits(expected, comparison)
     for rows in other_runs:
@@ -61,8 +64,9 @@ def lost_traits(analysis: TrialAnalysis) -> Iterator[TraitMismatch]:
 
     for row in expected:
         signature = comparison.signature(row)
-        # Skip a change that is missing altogether, because other invariants report it. They cannot see a change that
-        # has only traits, so we do report such a change if the request succeeded at once.
+        # If the whole change is missing, its traits are too, but we leave that to the oracle's other rules.
+        # The exception is an update that has only traits, which those rules never see. If a request should reorder an
+        # array, and succeeds at once without doing so, we must report it here.
         if signature in missing_changes and not (row.has_only_traits and has_succeeded_at_once):
             continue
         # A row with the same primary key in all runs is shared by all requests. Its old values are not compared,
