@@ -248,7 +248,7 @@ def test_the_edits_of_the_tutorial_end_as_it_says():
     without_faults = edited[: edited.index("[[faults]]")] + edited[edited.index("[expect]") :]
     for text, exit_code in (
         (edited, 0),
-        (edited.replace('max = "500ms"', 'max = "50ms"'), 1),
+        (edited.replace("< 500ms", "< 50ms"), 1),
         (without_faults.removesuffix(threshold).replace("[system]", f"{other_faults}[system]"), 0),
     ):
         file.write_text(text)

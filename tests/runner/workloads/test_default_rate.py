@@ -17,6 +17,7 @@ NODE = 'duration = "1s"\nsystem.command = ["node"]\nworkload.kind = "echo"\n'
 SERVICE = 'system.service.kind = "etcd"\n'
 SCRIPT = 'workload.script=[{ at = "1s", node = "n1", f = "read", value = 1 }]'
 CRASH = 'faults=[{ kind = "crash", target = "n2", at = "1500ms", restart_after = "500ms" }]'
+SLOW_TASKS = "system.options.work=10ms"
 THRESHOLD = 'expect.thresholds=[{ metric = "latency-p99", max = "30ms" }]'
 
 
@@ -65,8 +66,8 @@ def test_every_pattern_serves_the_default_rate(simulate, pattern):
     ("pattern", "limit", "sign"),
     [
         ("single", ["cpu.message=8ms"], "was overloaded"),
-        ("leader-workers", ["disk.sync=3ms"], "grew steadily"),
-        ("leader-workers", ["disk.sync=9ms", CRASH], "already overdue"),
+        ("leader-workers", [SLOW_TASKS, "disk.sync=3ms"], "grew steadily"),
+        ("leader-workers", [SLOW_TASKS, "disk.sync=9ms", CRASH], "already overdue"),
         ("two-phase-commit", ["network.latency=10ms"], "got no lock"),
     ],
 )
