@@ -22,6 +22,7 @@ LENGTH_S = 20
 def measure(size: Size) -> Iterator[Row]:
     times_s = [1] if size is Size.TINY else [1, *range(4, LENGTH_S + 1, 2)]
     with tempfile.TemporaryDirectory() as folder, chdir(folder), playing("raft", "--set", "workload.rate=10") as player:
+        player.wait_until_served()  # A move is refused before the first picture is there.
         player.post("time", action="speed", value=1)
         delays_s = [_move_at(player, time_s) for time_s in times_s]
     shown_s, effect_s, verdict_s = map(max, zip(*delays_s, strict=True))
