@@ -129,13 +129,14 @@ class Partition(Fault):
             yield Contradiction(
                 "", 'shape = "one-way" needs `from`, `to` or both. Only shape = "link" has these keys too.'
             )
-        if self.target is not None and self.shape == "link":
-            yield Contradiction(
-                "", 'a partition with shape = "link" has no `target`. Name its ends in `from` and `to`.'
-            )
-        if self.target is not None and (self.groups is not None or self.shape in ("one-way", "ring")):
-            form = f'shape = "{self.shape}"' if self.shape else "`groups`"
-            yield Contradiction("", f"a partition with {form} has no `target`. Remove this key.")
+        if self.target is not None:
+            if self.shape == "link":
+                yield Contradiction(
+                    "", 'a partition with shape = "link" has no `target`. Name its ends in `from` and `to`.'
+                )
+            if self.groups is not None or self.shape in ("one-way", "ring"):
+                form = f'shape = "{self.shape}"' if self.shape else "`groups`"
+                yield Contradiction("", f"a partition with {form} has no `target`. Remove this key.")
         if self.shape in ("bridge", "star") and len(target_entries(self.target)) > 1:
             yield Contradiction("target", f"must be one node, because a {self.shape} has only one centre.")
         if self.follower and (self.shape, self.source, self.dest) != ("link", "leader", "follower"):

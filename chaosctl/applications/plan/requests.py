@@ -79,9 +79,14 @@ class RequestPlanner:
         self._firsts = [message for message in self.messages if message.nth == 1]
         """The first occurrence of each message, without the repeats that a loop sends."""
         self._commits = [each for each in self._firsts if is_commit(each)]
-        self._commit_answers = [message for message in self._firsts if message.commits and message.is_answer]
-        calls = [message for message in self._firsts if not message.is_answer]
-        self.stub_calls = [call for call in calls if warm_up.role_of(call.dest) == "stub"]
+        self._commit_answers: list[UsualMessage] = []
+        self.stub_calls: list[UsualMessage] = []
+        for message in self._firsts:
+            if message.is_answer:
+                if message.commits:
+                    self._commit_answers.append(message)
+            elif warm_up.role_of(message.dest) == "stub":
+                self.stub_calls.append(message)
 
     @property
     def deliveries(self) -> list[UsualMessage]:

@@ -58,9 +58,12 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     sent = Counter(call.invoked.f for call in calls)
     # Leave out the operations that already count as refused, because the key would not help them. For example, a client
     # takes a failed read to another node whatever the status was.
-    unanswered = (call for call in calls if not call.is_answered)
-    unmoved = (call for call in unanswered if call.last.status and call.error != CANNOT_SERVE)
-    failed = Counter((call.last.status, call.invoked.f) for call in unmoved)
+    failed: Counter[tuple[int, str]] = Counter()
+    for call in calls:
+        if call.is_answered or call.error == CANNOT_SERVE:
+            continue
+        if call.last.status:
+            failed[call.last.status, call.invoked.f] += 1
     for (status, f), count in failed.most_common():
         if count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):
             names = ", ".join(sorted({call.invoked.f for call in calls if call.last.status == status}))
