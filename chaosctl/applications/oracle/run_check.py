@@ -20,7 +20,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.verdict.accounting import WriteCoverage, unread_stores, unreliable_effects
+from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, group_reviews, suspect_of
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
@@ -49,7 +49,7 @@ class Changes:
                     suspects.append(suspect)
         if suspects:
             return _report(suspects, info)
-        return _pass_if_tested(reference)
+        return _pass_if_tested(reference, info)
 
 
 def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
@@ -83,10 +83,10 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     return violated(why, *evidence, trials=len({each.name for each in suspects}))
 
 
-def _pass_if_tested(reference: ReferenceBehavior) -> CheckResult:
+def _pass_if_tested(reference: ReferenceBehavior, info: RunInfo) -> CheckResult:
     """Return the result for trials without a symptom."""
     injected = [trial for trial in reference.trials if not trial.not_injected_reason]
-    if reason := _why_untested(reference, injected):
+    if reason := _why_untested(reference, injected, info):
         return untested(reason)
     # A failover has a second record, its follow-up, and counts once.
     count = sum(not trial.is_follow_up for trial in injected)
@@ -94,7 +94,7 @@ def _pass_if_tested(reference: ReferenceBehavior) -> CheckResult:
     return passed(" ".join([why, *takeover_remarks(injected, reference.warm_up)]), trials=count)
 
 
-def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
+def _why_untested(reference: ReferenceBehavior, injected: list[Trial], info: RunInfo) -> str:
     """Return why the lack of symptoms proves nothing, or "" if the trials have tested enough for a pass."""
     trials = reference.trials
     if not trials:
@@ -105,11 +105,8 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial]) -> str:
     if not injected:
         return f"The trial did not happen: {trials[0].not_injected_reason}."
     requests = list(chain.from_iterable(trial.requests for trial in injected))
-    coverage = WriteCoverage(ignore=())  # `reference` knows what is ignored, and we list nothing here.
-    coverage.gaps += unread_stores(reference, requests)
-    for request in map(reference.warm_up.request, requests):
-        coverage.gaps += unreliable_effects(reference, request)
-        coverage.add_writes(reference, request)
+    coverage = WriteCoverage(info.contract.ignored_changes)
+    coverage.add(reference, requests, injected)
     if coverage.gaps:
         return coverage.gaps[0]
     for trial in injected:

@@ -4,7 +4,7 @@ We see a request in two ways. Its *writes* are messages in the traffic, such as 
 rows that differ afterwards. Only the changes of a trial are compared with the *reference runs*, which had no fault.
 
 Something that should have been compared and was not is a *gap*, which prevents a pass. What is left out for a good
-reason is only listed, under "Not compared". `WriteCoverage.add` looks for both, in this order:
+reason is only listed, under "Not compared". `WriteCoverage.add` looks for both, in a search and in a single run:
 
     what it finds                                                      result
     a store that we cannot read, such as a SQLite file                 gap
@@ -12,10 +12,11 @@ reason is only listed, under "Not compared". `WriteCoverage.add` looks for both,
     a request without changes                                          listed; a gap if it had some the first time
     a commit that names no table, as when a message is published       listed
     a write to a table that we cannot read                             gap
-    a change without a commit, so that no fault could aim at it        gap
     a change that a rule leaves out, such as a heartbeat               listed
     a value or a count that varies between reference runs              listed; a gap for a count of calls or mails
     an effect of `[expect.effects]` that is wrong without a fault      gap
+
+A search promises more than a single run does, namely a fault at every write. `add_plan` checks that promise.
 """
 
 from collections import defaultdict
@@ -62,34 +63,42 @@ class WriteCoverage:
         return {reason: sorted(names) for reason, names in by_reason.items() if names}
 
     def add(self, reference: ReferenceBehavior, tested: Sequence[str], trials: Sequence[Trial]) -> None:
-        """Add one instance, with its trials. `tested` names the requests that the plan has trials for."""
+        """Add what one instance has not compared. `tested` names the requests that get trials."""
         warm_up = reference.warm_up
         requests = [request for request in warm_up.requests if request.name in tested]
-        without_trials = [request for request in warm_up.requests if request.name not in tested]
-        # The plan skips reads such as GET, and requests that go to a stub or a left-out service.
-        skipped = [request.name for request in without_trials if request.is_safe or request.is_only_passed_on]
-        if skipped:
-            self.notes.append(f"Faults in {join_names(skipped)}.")
-        self.gaps += unread_stores(reference, tested)
+        self.gaps += _unread_stores(reference, tested)
         self.gaps += _unseen_jobs(reference, requests)
         self._add_requests_without_changes(reference, requests)
         self._not_compared["Tables that are too large"].update(warm_up.too_large)
         for request in requests:
-            self.add_writes(reference, request)
-            self._add_unexplained_changes(reference, request)
+            self._add_writes(reference, request)
         records: list[ReferenceRun | Trial] = [*reference.runs, *trials]
         for record in records:
             if set(tested).issuperset(record.requests):
                 self._add_left_out(reference.scope(record.requests), reference.without_ignored(record.changes))
         self._add_what_varies(reference, tested)
         for request in requests:
-            self.gaps += unreliable_effects(reference, request)
+            self.gaps += _unreliable_effects(reference, request)
+
+    def add_plan(self, reference: ReferenceBehavior, tested: Sequence[str]) -> None:
+        """Add the requests and the writes for which the plan of a search has no fault."""
+        requests = [request for request in reference.warm_up.requests if request.name in tested]
+        without_trials = [request for request in reference.warm_up.requests if request.name not in tested]
+        # The plan skips reads such as GET, and requests that go to a stub or a left-out service.
+        skipped = [request.name for request in without_trials if request.is_safe or request.is_only_passed_on]
+        if skipped:
+            self.notes.append(f"Faults in {join_names(skipped)}.")
+        if requests and not any(_compared_changes(reference, request) for request in requests):
+            self.gaps.append(
+                "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
+            )
+        for request in requests:
+            self._add_unexplained_changes(reference, request)
 
     def _add_requests_without_changes(self, reference: ReferenceBehavior, requests: list[KnownRequest]) -> None:
         """List the requests that change nothing that is compared.
 
-        That is a gap if such a request did change a table in the scenario's first run, or if no request changes
-        anything.
+        That is a gap if such a request did change a table in the scenario's first run.
         """
         without_changes = [request for request in requests if not _compared_changes(reference, request)]
         still_changing = tables_of(reference.warm_up.idle_changes)
@@ -99,14 +108,10 @@ class WriteCoverage:
             for table in request.first_tables:
                 if not (is_among(table, still_changing) or reference.is_ignored(table)):
                     self.gaps.append(ONLY_ONCE.format(request=request.name, table=table))
-        if requests and len(without_changes) == len(requests):
-            self.gaps.append(
-                "No request changes a table or calls a stub. Say in [expect.effects] what they must cause."
-            )
         names = [request.name for request in without_changes]
         self._not_compared["Requests without a change that could be compared"].update(names)
 
-    def add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
+    def _add_writes(self, reference: ReferenceBehavior, request: KnownRequest) -> None:
         """Follow each committed write in the traffic to the table that it changes."""
         committed = _committed_calls(request)
         # The messages of one transaction share the number `exchange`.
@@ -140,7 +145,7 @@ class WriteCoverage:
             return
         # A write to a view or a partition shows as a change of a table that no statement names.
         may_be_alias = not is_too_large and _changes_without_write(reference, request)
-        # The table may also be in a store that we cannot read, for which `unread_stores` already reports a gap.
+        # The table may also be in a store that we cannot read, for which `_unread_stores` already reports a gap.
         if may_be_alias or request.unread_stores:
             self._not_compared["Written, but not read under that name"].add(table)
         else:
@@ -217,7 +222,7 @@ class WriteCoverage:
                 varying_values.add(f"{table}.{path}")
 
 
-def unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iterator[str]:
+def _unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iterator[str]:
     """Yield a gap for each store that these requests use, that cannot be read, and that the file does not ignore."""
     first_user: dict[tuple[str, str], str] = {}
     for request in requests:
@@ -229,7 +234,7 @@ def unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iter
             yield f"{request} uses {store}, which {why}. A lost write there would not show. {advice}"
 
 
-def unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> Iterator[str]:
+def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> Iterator[str]:
     """Yield a gap for each declared effect that is missing or repeated even without a fault.
 
     Trials are compared with what happens without a fault, so they would take that loss or repetition for right.
