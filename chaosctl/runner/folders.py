@@ -41,7 +41,9 @@ def expand_folders(names: Sequence[str], notify: Callable[[str], object]) -> lis
         except OSError as error:
             raise cannot_read(Path(error.filename or name), error) from error
         if not files:
-            raise BadInput(f"{name}: this folder has no experiment. Name a file, or write one with `chaosctl new`.")
+            raise BadInput.in_file(
+                name, "this folder has no experiment. Name a file, or write one with `chaosctl new`."
+            )
         return files
 
     return [file for files in resolve_all(expand, names) for file in files]

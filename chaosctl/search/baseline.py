@@ -177,14 +177,16 @@ def read(path: Path, code_folder: str | None = None) -> Baseline:
     """
     baseline = _decode(path)
     if len(baseline.seeds) != len(SEEDS) or any(len(values) != len(SEEDS) for values in baseline.metrics.values()):
-        raise BadInput(f"{path}: this baseline does not have {len(SEEDS)} seeds. Save a new one.")
+        raise BadInput.in_file(path, f"this baseline does not have {len(SEEDS)} seeds. Save a new one.")
     folder = code_folder or str(path.parent.resolve())
     text = f"code_folder = {toml_text(folder)}\n{baseline.experiment}"
     try:
         plan_of(SeedJob(text, seed=0))
     except BadInput as error:
         first = error.diagnostics[0]
-        raise BadInput(f"{path}: its experiment no longer works: {first.path}: {first.what} Save a new one.") from error
+        raise BadInput.in_file(
+            path, f"its experiment no longer works: {first.path}: {first.what} Save a new one."
+        ) from error
     return replace(baseline, experiment=text)
 
 
@@ -192,16 +194,16 @@ def _decode(path: Path) -> Baseline:
     try:
         content = msgspec.json.decode(path.read_bytes())
         if not isinstance(content, dict) or content.get("format") != FORMAT_VERSION:
-            raise BadInput(f"{path}: this baseline is from another version of chaosctl. Save a new one.")
+            raise BadInput.in_file(path, "this baseline is from another version of chaosctl. Save a new one.")
         return msgspec.convert(content, Baseline)
     except FileNotFoundError:
-        raise BadInput(
-            f"{path}: no baseline. To save one, run `chaosctl run --simulate --save-baseline EXPERIMENT`."
+        raise BadInput.in_file(
+            path, "no baseline. To save one, run `chaosctl run --simulate --save-baseline EXPERIMENT`."
         ) from None
     except OSError as error:
         raise cannot_read(path, error) from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise BadInput(f"{path}: not a baseline: {error}") from error
+        raise BadInput.in_file(path, f"not a baseline: {error}") from error
 
 
 def _json_by_line(value: object) -> str:

@@ -67,17 +67,16 @@ class Diagnostic:
     def about(self, subject: str) -> "Diagnostic":
         """Return this diagnostic with a message that names `subject`, the experiment or variant that has the error.
 
-        If the file's name or the message names the subject already, nothing is added.
+        Nothing is added if the subject is the diagnostic's file.
         """
-        if self.file == subject or self.what.startswith(f"{subject}:"):
+        if self.file == subject:
             return self
         return replace(self, what=f"in {subject}: {self.what}" if self.file else f"{subject}: {self.what}")
 
     def __str__(self) -> str:
         """Return `file:line:column: path: message`, followed by the underlined source line if there is one."""
         location = f"{self.file}:{self.line}:{self.column}" if self.line else self.file
-        head = f"{location}: {self.path}: {self.what}" if self.path else f"{location}: {self.what}"
-        lines = [head]
+        lines = [": ".join(part for part in (location, self.path, self.what) if part)]
         if self.source:
             margin = f"{self.line:>5} | "
             marker = " " * (len(margin) - 2) + "| " + " " * (self.column - 1) + "^" * max(1, self.width)
@@ -102,8 +101,12 @@ class BadInput(ChaosctlError):
         if isinstance(diagnostics, str):
             diagnostics = [Diagnostic(file="", line=0, column=0, path="", what=diagnostics)]
         self.diagnostics = list(diagnostics)
-        # A diagnostic without a file has an empty location, so its text begins with the separator.
-        super().__init__("\n".join(str(diagnostic).removeprefix(": ") for diagnostic in self.diagnostics))
+        super().__init__("\n".join(map(str, self.diagnostics)))
+
+    @staticmethod
+    def in_file(file: Path | str, what: str) -> "BadInput":
+        """Return an error that is about a file or a built-in experiment as a whole, and so has no line."""
+        return BadInput([Diagnostic(file=str(file), line=0, column=0, path="", what=what)])
 
 
 class NeedsSetting(BadInput):
@@ -162,10 +165,11 @@ def naming_errors(subject: str, *, when: bool = True) -> Iterator[None]:
     try:
         yield
     except ChaosctlError as error:
-        if when and isinstance(error, BadInput):
+        if not when:
+            raise
+        if isinstance(error, BadInput):
             raise BadInput([diagnostic.about(subject) for diagnostic in error.diagnostics]) from error
-        if when and not str(error).startswith(f"{subject}:"):
-            error.args = (f"{subject}: {error}",)
+        error.args = (f"{subject}: {error}",)
         raise
 
 

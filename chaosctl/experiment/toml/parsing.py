@@ -65,13 +65,13 @@ def read_file(path: Path) -> bytes:
         if stat.S_ISDIR(path.stat().st_mode):
             files = sorted(entry.name for entry in path.glob("*.toml"))
             example = f", such as {files[0]}" if files else ""
-            raise BadInput(f"{path}: this is a folder. Name a file in it{example}.")
+            raise BadInput.in_file(path, f"this is a folder. Name a file in it{example}.")
         with path.open("rb") as file:
             return file.read(MAX_FILE_BYTES + 1)
     except FileNotFoundError:
         closest = similar_name(path.name, [entry.name for entry in path.parent.glob("*.toml")])
         hint = f" Did you mean {path.parent / closest}?" if closest else ""
-        raise BadInput(f"{path}: no such file.{hint}") from None
+        raise BadInput.in_file(path, f"no such file.{hint}") from None
     except OSError as error:
         raise cannot_read(path, error) from None
     except ValueError:  # A NUL in the name.

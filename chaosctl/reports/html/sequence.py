@@ -70,7 +70,7 @@ def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[C
         log = log_of(run.recording, times_ns, clickable)
         whole = _as_json(log.diagram, list(_rows_of_log(log, run)), run.recording)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
-        run.recording.notes.append(str(error.diagnostics[0].what))
+        run.recording.notes.append(str(error))
         return Figure(_as_json(diagram, rows, None))
     packed = gzip.compress(msgspec.json.encode(whole | {"command": transcript_command(run)}), mtime=0)
     return Figure(first, base64.b64encode(packed).decode())

@@ -59,7 +59,7 @@ def diagram_of(run: StoredRun) -> Diagram | None:
             excerpt = replace(choose_excerpt(run.recording, failed), lost_writes=lost_operations(run))
             diagram = _diagram_of_nodes(run.recording, excerpt)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
-        run.recording.notes.append(str(error.diagnostics[0].what))
+        run.recording.notes.append(str(error))
         return None
     if not diagram.lifelines or not diagram.steps:
         return None

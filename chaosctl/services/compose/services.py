@@ -66,7 +66,9 @@ def add_compose_services(data: TomlTable, diagnostics: Diagnostics) -> None:
     # The user has given the Compose file in place of an experiment, and nothing says which requests to send.
     if is_compose_file(Path(diagnostics.file)) and "workload" not in data and not own_tables:
         command = f"chaosctl explore {shell_argument(diagnostics.file)} -- pytest tests/test_checkout.py"
-        raise BadInput(f"{diagnostics.file}: needs a test of yours that sends requests to $BASE_URL, as in: {command}")
+        raise BadInput.in_file(
+            diagnostics.file, f"needs a test of yours that sends requests to $BASE_URL, as in: {command}"
+        )
 
     project = _read_project(system, diagnostics)
     services = _services_to_start(system, project, diagnostics)

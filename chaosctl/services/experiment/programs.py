@@ -46,11 +46,11 @@ def _resolve_service(service: ServiceTable, nodes: list[str], toml_file: Path, k
     if service.ca_file:
         ca_file = str((toml_file.parent / service.ca_file).absolute())
         if not os.path.isfile(ca_file):
-            raise BadInput(f"{toml_file}: {key}.ca_file: no such file: {ca_file}.")
+            raise BadInput.in_file(toml_file, f"{key}.ca_file: no such file: {ca_file}.")
         changes["ca_file"] = ca_file
     for template in service.files.values():
         if not os.path.isfile(template):
-            raise BadInput(f"{toml_file}: {key}.files: no such file: {template}.")
+            raise BadInput.in_file(toml_file, f"{key}.files: no such file: {template}.")
 
     def resolve(command: list[str], command_key: str) -> list[str]:
         if service.kind or service.folder == "{data}":  # The node's data folder does not exist before the run.
