@@ -27,8 +27,8 @@ import msgspec
 from benchmarks.rows import Row, Size
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.applications.records.events import TrialEnded
 from chaosctl.applications.records.exploration import ApplicationExploration
-from chaosctl.applications.records.trials import TrialEnded
 from chaosctl.applications.search import instance
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode

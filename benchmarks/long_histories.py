@@ -16,7 +16,7 @@ from benchmarks.rows import Row, Size
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.formats import imported_run_info
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks import txn_stores
 
 CLIENTS = 20

@@ -31,7 +31,7 @@ from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.services.experiment.application_model import require_application
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.carrier import Run
+from chaosctl.services.linux.carrier import RunContext
 from chaosctl.services.linux.tcp_pipe import Endpoint
 from chaosctl.services.linux.tcp_proxy import HOST, Forwarder
 from chaosctl.services.requests.traffic import Traffic
@@ -96,7 +96,7 @@ def _proxy(recorder: Recorder) -> Relay:
     traffic = Traffic(experiment.system, journal, count().__next__)
     for each in IDS:
         traffic.saw_client_message(MessageInTransit(0, "c1", "api", "order", 0), msgspec.Raw(f'{{"id": "{each}"}}'))
-    run = Run(Network(experiment.network, {}, Random(0)), RunClock(journal), dict, print, traffic)
+    run = RunContext(Network(experiment.network, {}, Random(0)), RunClock(journal), dict, print, traffic)
 
     async def has_keep_alive(_endpoint: Endpoint) -> bool:
         await trio.lowlevel.checkpoint()

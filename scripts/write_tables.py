@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.analysis.history.files.search_documents import label_text
-from chaosctl.reports.wording.formatting import format_metric, with_bounds
+from chaosctl.reports.wording.formatting import format_metric, with_uncertainty
 
 ROOT = Path(__file__).parents[1]
 MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
@@ -129,7 +129,7 @@ def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) ->
     if value is None:
         return "-"
     text = " .. ".join(dict.fromkeys(format_metric(float(f"{value[name]:.3g}"), unit) for name in statistics))
-    return with_bounds(text, value[statistics[-1]], value["upper_bound"], is_lower_bound=value["at_least"])
+    return with_uncertainty(text, value[statistics[-1]], value["upper_bound"], is_lower_bound=value["at_least"])
 
 
 def write(page: Path, word: str, *, only_outputs: bool) -> None:

@@ -22,7 +22,7 @@ from hypothesis import HealthCheck, settings
 
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS

@@ -11,11 +11,10 @@ of a range. That lists each tried value with the index of its column, or with No
 """
 
 import shutil
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from itertools import chain, pairwise
-from operator import call
 from pathlib import Path
 from typing import Annotated
 
@@ -49,7 +48,6 @@ from chaosctl.reports.wording.commands import run_command
 from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.planning import load_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.compare import (
     Column,
@@ -60,18 +58,18 @@ from chaosctl.search.compare import (
     prepare_process_runs,
     simulate_job,
 )
-from chaosctl.search.compare.columns import ColumnSpec, list_columns, variants_text
+from chaosctl.search.compare.columns import ColumnSpec, list_columns
 from chaosctl.search.compare.document import (
     as_document,
     as_range_document,
     describe_regressions,
     exit_code_of_regressions,
 )
+from chaosctl.search.compare.loading import load_value, load_with_equal_timers
 from chaosctl.search.compare.range_search import RangeSearch, spec_of
-from chaosctl.search.compare.timers import overrides_for_equal_timers
 from chaosctl.search.compare.value_range import ValueRange
 from chaosctl.search.pool import simulation_pool
-from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic, ExitCode, naming_errors, resolve_all
+from chaosctl.support.errors import BadInput, ExitCode, resolve_all
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
@@ -143,28 +141,33 @@ def compare(
 
     systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
     value_range = _only_range(vary, has_other_columns=has_several_systems)
-    if value_range:
+    if value_range:  # Its first values stand for all when we choose the runtime.
         specs = [spec_of(experiments[0], value_range, number) for number in value_range.first_values()]
     else:
         specs = list_columns(experiments, broken_variants, vary, commands, systems)
 
     runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
+    is_simulated = runtime == "simulation"
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
-    comparison = Comparison([], seed_range, runtime)
 
     if value_range:
-        load_column = partial(_load_value, experiments[0], value_range, overrides, runtime)
+        comparison = Comparison([], seed_range, runtime)  # The search adds a column for each value that it tries.
+        load_column = partial(load_value, experiments[0], value_range, overrides, simulate=is_simulated)
         search = RangeSearch(value_range, comparison, load_column)
-        search.begin()  # Adds the first columns to `comparison`.
-        folder = _run_columns(comparison, results, dask, search.narrow)
+        search.begin()
+        folder = create_folder(comparison, results)
+        with _column_runner(comparison, folder, dask) as run_columns:
+            search.narrow(run_columns)
         document = as_range_document(search, metrics)
         document["range"]["command"] = _command_for_nearest_failure(document, experiments[0], results)
     else:
-        comparison.columns = _load_with_equal_timers(specs, overrides, simulate=runtime == "simulation")
-        folder = _run_columns(comparison, results, dask)
+        comparison = Comparison(load_with_equal_timers(specs, overrides, simulate=is_simulated), seed_range, runtime)
+        folder = create_folder(comparison, results)
+        with _column_runner(comparison, folder, dask) as run_columns:
+            run_columns()
         document = as_document(comparison, metrics)
-    columns = comparison.columns
-    document["label_meanings"] = _explain_experiments(columns) | _explain_options(vary, columns[0].experiment)
+
+    document["label_meanings"] = _explain_labels(comparison.columns, vary)
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
     if commands:
@@ -180,31 +183,62 @@ def compare(
     raise typer.Exit(document["exit_code"])
 
 
-def _print(
-    comparison: Comparison, document: CompareDocument, *, details: bool, as_json: bool, as_csv: bool, as_markdown: bool
-) -> None:
-    if as_json:
-        print_json(document)
-    elif as_csv:
-        _print_csv(comparison, document)
-    elif as_markdown:
-        typer.echo(_render_markdown(document, details=details))
-    else:
-        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-        typer.echo(_render(document, stdout_symbols(), width, details=details))
-        typer.echo(document["folder"])
+# From the options to the runs.
 
 
-def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
-    """Print the table as CSV on stdout. The sentences that explain the exit code go to stderr."""
-    runs: list[tidy_csv.MeasuredRun] = []
-    for column in comparison.columns:
-        runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
-    typer.echo(tidy_csv.render(runs), nl=False)
-    headline = compare_text.headline(document, stdout_symbols())
-    answer = document["answer"] if "range" in document else compare_answer.shared_timers(document)
-    for line in (headline, *answer, *compare_text.column_notes(document)):
-        print_notice(str(line))
+def _require_known_metric(name: str) -> None:
+    if name not in METRICS and not is_user_file(name):
+        raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
+
+
+def _only_range(varied: Sequence[str], *, has_other_columns: bool) -> ValueRange | None:
+    """Return the range among the values of --vary, if there is one. Raises BadInput if anything else varies too."""
+    values = next(filter(None, map(ValueRange.parse, varied)), None)
+    if values and (has_other_columns or len(varied) > 1):
+        problem = "a range needs one experiment, without --broken or another --vary"
+        raise BadInput(f"--vary {values.key}: {problem}. Choose the other settings with --set.")
+    return values
+
+
+def _choose_runtime(
+    specs: Sequence[ColumnSpec], overrides: Sequence[str], dask: str | None, *, simulate: bool | None
+) -> str:
+    """Return the runtime that the user asks for, or else "simulation" if all columns allow it. Raises BadInput."""
+    if simulate is None:
+        simulate = all(_can_simulate(spec, overrides) for spec in specs)
+    if simulate:
+        return "simulation"
+    if dask is not None:
+        raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
+    return "processes"
+
+
+def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
+    try:
+        experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
+    except BadInput:
+        return True  # Loading the columns reports this error, together with those of the other columns.
+    return isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes
+
+
+@contextmanager
+def _column_runner(comparison: Comparison, folder: Path, dask: str | None) -> Iterator[Callable[[], None]]:
+    """Yield a function that runs the columns with every seed, and shows its progress."""
+    is_simulated = comparison.runtime == "simulation"
+    run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
+    with searching() as line:
+
+        def show_progress(state: Comparison) -> None:
+            line.show(f"compare: {state.finished_count:,} of {len(state.columns) * len(state.seeds):,} runs")
+
+        yield partial(fill_columns, comparison, run_jobs, show_progress)
+
+
+# What this command adds to the document.
+
+
+def _explain_labels(columns: Sequence[Column], varied: Sequence[str]) -> dict[str, str]:
+    return _explain_experiments(columns) | _explain_options(varied, columns[0].experiment)
 
 
 def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str, str]:
@@ -240,25 +274,61 @@ def _judge_new_versions(document: CompareDocument) -> None:
     document["exit_code"] = int(exit_code_of_regressions(document, regressions))
 
 
-def _choose_runtime(
-    specs: Sequence[ColumnSpec], overrides: Sequence[str], dask: str | None, *, simulate: bool | None
-) -> str:
-    """Return the runtime that the user asks for, or else "simulation" if all columns allow it. Raises BadInput."""
-    if simulate is None:
-        simulate = all(_can_simulate(spec, overrides) for spec in specs)
-    if simulate:
-        return "simulation"
-    if dask is not None:
-        raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
-    return "processes"
+def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
+    """Return a command that repeats one run of the range that did not pass, or "" if there is none.
+
+    We prefer a run whose value is next to a value that holds.
+    """
+    values = document["range"]["values"]
+    for value in (*_beside_borders(values), *values):
+        if value["column"] is None or document["is_interrupted"]:
+            continue
+        column = document["columns"][value["column"]]
+        # "why" has the first seed that gave each verdict, and "set" has the column's overrides.
+        if example := column["why"].get("fail") or column["why"].get("unknown"):
+            runtime = ["--simulate"] if document["runtime"] == "simulation" else []
+            options = chain.from_iterable(("--set", override) for override in column["set"])
+            return run_command(experiment, *runtime, "--seed", str(example["seed"]), *options, results=results)
+    return ""
 
 
-def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
-    try:
-        experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
-    except BadInput:
-        return True  # `_load_columns` reports this error, together with those of the other columns.
-    return isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes
+def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
+    """Return the values on both sides of each border, where one value holds and its neighbour does not."""
+    beside = []
+    for lower, higher in pairwise(values):
+        if (lower["outcome"] == "pass") != (higher["outcome"] == "pass"):
+            beside += [lower, higher]
+    return beside
+
+
+# Output.
+
+
+def _print(
+    comparison: Comparison, document: CompareDocument, *, details: bool, as_json: bool, as_csv: bool, as_markdown: bool
+) -> None:
+    if as_json:
+        print_json(document)
+    elif as_csv:
+        _print_csv(comparison, document)
+    elif as_markdown:
+        typer.echo(_render_markdown(document, details=details))
+    else:
+        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
+        typer.echo(_render(document, stdout_symbols(), width, details=details))
+        typer.echo(document["folder"])
+
+
+def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
+    """Print the table as CSV on stdout. The sentences that explain the exit code go to stderr."""
+    runs: list[tidy_csv.MeasuredRun] = []
+    for column in comparison.columns:
+        runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
+    typer.echo(tidy_csv.render(runs), nl=False)
+    headline = compare_text.headline(document, stdout_symbols())
+    answer = document["answer"] if "range" in document else compare_answer.shared_timers(document)
+    for line in (headline, *answer, *compare_text.column_notes(document)):
+        print_notice(str(line))
 
 
 def _report_to_github(document: CompareDocument, experiment: Path) -> None:
@@ -271,79 +341,6 @@ def _report_to_github(document: CompareDocument, experiment: Path) -> None:
             github.format_annotation(verdict, file_for_github(experiment), line=1, title="Comparison", message=message)
         ]
     report_to_github(annotations, _render_markdown(document, details=True))
-
-
-def _require_known_metric(name: str) -> None:
-    if name not in METRICS and not is_user_file(name):
-        raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
-
-
-def _load_with_equal_timers(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
-    """Load the columns so that all have the same default timeouts.
-
-    Default timeouts grow with the latency of an experiment's network. If they differ between columns, we load the
-    columns a second time, with overrides that give them the longest of those timeouts.
-    """
-    columns = _load_columns(specs, overrides, simulate=simulate)
-    timers = overrides_for_equal_timers([column.experiment for column in columns])
-    if any(timers):
-        specs = [replace(spec, overrides=spec.overrides + more) for spec, more in zip(specs, timers, strict=True)]
-        columns = _load_columns(specs, overrides, simulate=simulate)
-        for column, more in zip(columns, timers, strict=True):
-            column.shared_timers = more
-    return columns
-
-
-def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
-    """Load the experiment of each column. Raises BadInput with the errors of all of them."""
-    columns: list[Column] = []
-    specs_by_error: dict[Diagnostic, list[ColumnSpec]] = {}  # Columns of one file repeat its errors.
-    for spec in specs:
-        column_overrides = (*overrides, *spec.overrides)
-        try:
-            plan = load_plan(find_experiment(spec.experiment), seed=0, overrides=column_overrides, simulate=simulate)
-        except BadInput as error:
-            for diagnostic in error.diagnostics:
-                specs_by_error.setdefault(diagnostic, []).append(spec)
-        except ChaosctlError:
-            with naming_errors(variants_text([spec.label])):
-                raise
-        else:
-            columns.append(Column(spec.label, column_overrides, plan.experiment))
-    if specs_by_error:
-        raise BadInput([_with_variants(error, failed, len(specs)) for error, failed in specs_by_error.items()])
-    return columns
-
-
-def _with_variants(error: Diagnostic, failed: Sequence[ColumnSpec], column_count: int) -> Diagnostic:
-    """Return the error with the names of the variants in which it occurs, because the file may be valid by itself."""
-    for override in failed[0].overrides:
-        # The override comes from an option such as --vary, so the error must not name a --set that nobody typed.
-        if error.file == f"--set {override}":
-            error = replace(error, file="", path="", what=f"{error.path or override}: {error.what}")
-            break
-    is_everywhere = column_count > 1 and len(failed) == column_count
-    return error.about("every variant" if is_everywhere else variants_text([spec.label for spec in failed]))
-
-
-def _run_columns(
-    comparison: Comparison, results: Path, dask: str | None, conduct: Callable[[Callable[[], None]], None] = call
-) -> Path:
-    """Run every column with every seed, and return the folder that was created for the comparison.
-
-    `conduct` gets a function that runs the columns, and by default calls it once. The search of a range instead
-    calls it again each time that it has added columns.
-    """
-    folder = create_folder(comparison, results)
-    is_simulated = comparison.runtime == "simulation"
-    run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
-    with searching() as line:
-
-        def show_progress(state: Comparison) -> None:
-            line.show(f"compare: {state.finished_count:,} of {len(state.columns) * len(state.seeds):,} runs")
-
-        conduct(lambda: fill_columns(comparison, run_jobs, show_progress))
-    return folder
 
 
 def _render(document: CompareDocument, symbols: Symbols, width: int, *, details: bool) -> str:
@@ -378,49 +375,3 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder, linked)
     pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
     write_page(folder / "compare.html", compare_page(document, pages_by_column))
-
-
-# A range of values.
-
-
-def _only_range(varied: Sequence[str], *, has_other_columns: bool) -> ValueRange | None:
-    """Return the range among the values of --vary, if there is one. Raises BadInput if anything else varies too."""
-    values = next(filter(None, map(ValueRange.parse, varied)), None)
-    if values and (has_other_columns or len(varied) > 1):
-        problem = "a range needs one experiment, without --broken or another --vary"
-        raise BadInput(f"--vary {values.key}: {problem}. Choose the other settings with --set.")
-    return values
-
-
-def _load_value(experiment: str, values: ValueRange, overrides: Sequence[str], runtime: str, number: float) -> Column:
-    """Return the column for one value of a range, or raise BadInput."""
-    spec = spec_of(experiment, values, number)
-    [column] = _load_columns([spec], overrides, simulate=runtime == "simulation")
-    return column
-
-
-def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
-    """Return a command that repeats one run of the range that did not pass, or "" if there is none.
-
-    We prefer a run whose value is next to a value that holds.
-    """
-    values = document["range"]["values"]
-    for value in (*_beside_borders(values), *values):
-        if value["column"] is None or document["is_interrupted"]:
-            continue
-        column = document["columns"][value["column"]]
-        # "why" has the first seed that gave each verdict, and "set" has the column's overrides.
-        if example := column["why"].get("fail") or column["why"].get("unknown"):
-            runtime = ["--simulate"] if document["runtime"] == "simulation" else []
-            options = chain.from_iterable(("--set", override) for override in column["set"])
-            return run_command(experiment, *runtime, "--seed", str(example["seed"]), *options, results=results)
-    return ""
-
-
-def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
-    """Return the values on both sides of each border, where one value holds and its neighbour does not."""
-    beside = []
-    for lower, higher in pairwise(values):
-        if (lower["outcome"] == "pass") != (higher["outcome"] == "pass"):
-            beside += [lower, higher]
-    return beside

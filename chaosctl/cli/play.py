@@ -76,7 +76,7 @@ def play(
         finally:
             server.stop(result)
     screen.render(run, full.standard_console())
-    typer.echo(f"\nSaved the game in {printable(str(game.file))}. Repeat it, also in CI: {result.command}")
+    typer.echo(f"\nSaved the game in {printable(str(game.file.path))}. Repeat it, also in CI: {result.command}")
     raise typer.Exit(run.verdict.exit_code if run.verdict else ExitCode.RUN_ERROR)
 
 
@@ -98,8 +98,8 @@ def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
     console = Console(width=MAX_TEXT_WIDTH, file=report, color_system=None, highlight=False)
     screen.render(run, console)
     options = ["--simulate"] if game.is_simulated else []
-    command = run_command(game.file, *options, results=results)
-    return Result(summary_of(run).label, report.getvalue(), game.file.read_text(encoding="utf-8"), command)
+    command = run_command(game.file.path, *options, results=results)
+    return Result(summary_of(run).label, report.getvalue(), game.file.path.read_text(encoding="utf-8"), command)
 
 
 @contextmanager

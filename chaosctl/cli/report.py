@@ -7,17 +7,13 @@ Other commands call `print_run` to show the run that they have just recorded.
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import typer
 
-from chaosctl.analysis.history.files.folder import (
-    HTML_INDEX_FILE,
-    HTML_REPORT_FILE,
-    write_text,
-)
+from chaosctl.analysis.history.files.folder import HTML_INDEX_FILE, HTML_REPORT_FILE, write_text
 from chaosctl.analysis.history.files.origin import distinct_name, newest_of_each_origin, read_origin
-from chaosctl.analysis.history.files.run_lookup import CommandRuns, find_runs, read_last_command, runs_of
+from chaosctl.analysis.history.files.run_lookup import find_runs, read_last_command, runs_of
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun, is_unexpected, read_run
 from chaosctl.cli.options import AsCsv, RecordedResults, parse_seconds
@@ -74,21 +70,26 @@ def report(
     elif as_transcript:
         _print_transcripts(find_runs(names, results), start, end)
     else:
-        folders = find_runs(names, results)
-        hidden = _hidden_failures(names, folders, results)
-        # A hidden failure usually gets one line at the end. The failures in `in_full` get a whole report instead.
-        in_full: list[Path] = []
-        if as_markdown:  # A page for CI shows every failure.
-            in_full = hidden
-        elif as_json:  # A script that asks about one experiment file must still get a single object.
-            in_full = [run for run in hidden if not _shares_file(run, folders)]
-        for folder in in_full + folders:
-            with showing_progress():
-                print_run(read_run(folder), as_json=as_json, as_markdown=as_markdown, show_all=show_all)
-        for run in hidden:
-            if run not in in_full:
-                name = distinct_name(printable(run.parent.name), run)
-                typer.echo(f"! {name} was not as expected: chaosctl report {shell_argument(run)}", err=as_json)
+        _print_reports(names, results, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+
+
+# Which runs to report.
+
+
+class _Selection(NamedTuple):
+    """What a report of several runs covers."""
+
+    folders: list[Path]
+    errors: Mapping[str, str]
+    """The error message of each experiment that gave no run, by the experiment's name."""
+
+
+def _select_runs(names: list[str], results: Path) -> _Selection:
+    """Return the named runs, or else those of the last command."""
+    if names:
+        return _Selection(find_runs(names, results), errors={})
+    command = read_last_command(results)
+    return _Selection(command.folders(results), command.errors)
 
 
 def _hidden_failures(names: list[str], shown: list[Path], results: Path) -> list[Path]:
@@ -119,6 +120,25 @@ def _shares_file(run: Path, others: list[Path]) -> bool:
 
 
 # Reports on stdout.
+
+
+def _print_reports(names: list[str], results: Path, *, as_json: bool, as_markdown: bool, show_all: bool) -> None:
+    """Print the named runs, or else the newest run."""
+    folders = find_runs(names, results)
+    hidden = _hidden_failures(names, folders, results)
+    # A hidden failure usually gets one line at the end. The failures in `in_full` get a whole report instead.
+    in_full: list[Path] = []
+    if as_markdown:  # A page for CI shows every failure.
+        in_full = hidden
+    elif as_json:  # A script that asks about one experiment file must still get a single object.
+        in_full = [run for run in hidden if not _shares_file(run, folders)]
+    for folder in in_full + folders:
+        with showing_progress():
+            print_run(read_run(folder), as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+    for run in hidden:
+        if run not in in_full:
+            name = distinct_name(printable(run.parent.name), run)
+            typer.echo(f"! {name} was not as expected: chaosctl report {shell_argument(run)}", err=as_json)
 
 
 @showing_progress()
@@ -163,11 +183,9 @@ def _print_csv(names: list[str], results: Path) -> None:
     """Print the metrics of these runs, or else of the last command, including the experiments that it could not run."""
     from chaosctl.reports.ci import tidy_csv  # noqa: PLC0415 - slow to import.
 
-    command = None if names else read_last_command(results)
-    folders = command.folders(results) if command else find_runs(names, results)
+    folders, errors = _select_runs(names, results)
     runs = [tidy_csv.recorded_run(folder) for folder in _hidden_failures(names, folders, results) + folders]
-    if command:
-        runs += [tidy_csv.MeasuredRun(name) for name in command.errors]
+    runs += [tidy_csv.MeasuredRun(name) for name in errors]
     typer.echo(tidy_csv.render(runs), nl=False)
 
 
@@ -206,23 +224,22 @@ def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
 # Reports as files in the results folder.
 
 
-def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html: bool) -> None:
+def _write_files(names: list[str], results: Path, junit: Path | None, *, as_html: bool) -> None:
     """Write the reports of these runs, or else of the last command. With `as_html`, also write the index."""
     from chaosctl.reports.html.index import has_only_searches  # noqa: PLC0415 - slow to import.
 
-    folders: list[Path] = []
+    selection = _Selection(folders=[], errors={})
     try:
         # A search that passes records no run. If the folder has only searches, a plain --html writes just the index.
-        if runs or junit or not has_only_searches(results):
-            command = CommandRuns() if runs else read_last_command(results)
-            folders = find_runs(runs, results) if runs else command.folders(results)
-            folders = _hidden_failures(runs, folders, results) + folders
+        if names or junit or not has_only_searches(results):
+            selection = _select_runs(names, results)
+            folders = _hidden_failures(names, selection.folders, results) + selection.folders
             if junit:
-                write_junit(junit, folders, command.errors)
+                write_junit(junit, folders, selection.errors)
                 typer.echo(str(junit))
-            elif command.errors:
+            elif selection.errors:
                 typer.echo(
-                    f"No report of {', '.join(command.errors)}: the last command got no result for it.", err=True
+                    f"No report of {', '.join(selection.errors)}: the last command got no result for it.", err=True
                 )
             if as_html:
                 for folder in folders:
@@ -230,7 +247,7 @@ def _write_files(runs: list[str], results: Path, junit: Path | None, *, as_html:
     finally:  # One damaged run must not cost a CI job the overview of the others.
         # The index always lists all results. But if the user has named runs, it writes pages only for their
         # experiments. A run's folder is inside that of its experiment.
-        only = {folder.parent.name for folder in folders} if runs else None
+        only = {folder.parent.name for folder in selection.folders} if names else None
         if as_html and (index := write_index(results, only)):
             typer.echo(str(index))
 

@@ -98,6 +98,11 @@ def run(
     Example: chaosctl run raft-election/leader-crash
     """
     overrides = overrides or []
+
+    def run_here(plan: Plan) -> SavedRun:
+        result = run_one(plan, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown)
+        return result.without_rows()
+
     with recorded_command(results, " ".join(experiments), junit, as_html=as_html) as command, ExitStack() as stack:
         stack.enter_context(interruptible())
         files = expand_folders(experiments, print_notice)
@@ -106,31 +111,27 @@ def run(
         printer = _RunPrinter(as_json=as_json, quiet=quiet, show_all=show_all, has_several=has_several)
         if baseline and save_baseline:
             raise BadInput("--save-baseline: replaces what --baseline compares with. Remove one of the two options.")
+        if dask and (simulate or slowdown or verbose):
+            raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")
 
         # For each experiment, `finishers` gets a function that runs it, or that waits for it if it runs elsewhere.
         if dask:
-            if simulate or slowdown or verbose:
-                raise BadInput("--dask: runs real processes, without --simulate, --slowdown and --verbose.")
             finishers = stack.enter_context(runs_on_cluster(dask, names, seed, overrides, results))
+            baselines = _prepare_baselines(names, overrides, read=baseline, save=save_baseline)
         else:
             plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate)
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
             if baseline:
                 plans = [_with_baseline_option(plan) for plan in plans]
-            run_here = partial(
-                run_one, results=results, simulate=simulate, verbose=verbose, quiet=quiet, slowdown=slowdown
-            )
-            finishers = [lambda plan=plan: run_here(plan).without_rows() for plan in plans]  # type: ignore[misc]
             if not has_several:
                 printer.longer_command = _explore_command(names[0], overrides, results)
-
-        # Read the baselines now, so that a missing one is reported before anything runs.
-        baselines = _read_baselines(names, overrides) if baseline else {}
-        if save_baseline:
-            _save_baselines(names, overrides)
-        # With -x, no experiment may start until those before it have ended as expected.
-        if simulate and not exit_first and can_simulate_in_parallel(plans):
-            finishers = stack.enter_context(parallel_simulations(plans, results))
+            # A missing baseline must be reported before anything runs.
+            baselines = _prepare_baselines(names, overrides, read=baseline, save=save_baseline)
+            # With -x, no experiment may start until those before it have ended as expected.
+            if simulate and not exit_first and can_simulate_in_parallel(plans):
+                finishers = stack.enter_context(parallel_simulations(plans, results))
+            else:
+                finishers = [partial(run_here, plan) for plan in plans]
 
         # Each experiment counts as an error until it has a result, so that the reports of an interrupted command cannot
         # be all green.
@@ -237,8 +238,8 @@ class _RunPrinter:
         else:
             blank_lines = 1 if self.is_list else 0
             console.line(blank_lines)
-            # If the verdict is as expected and only the baseline is not met, we print just the comparison.
-            if is_expected or not has_expected_verdict:
+            has_failed_only_baseline = has_expected_verdict and run.unmet_baseline
+            if not has_failed_only_baseline:
                 screen.render(run, console, self.longer_command)
             if run.baseline:
                 print_comparison(run.baseline)
@@ -309,15 +310,17 @@ def _explore_command(name: str, overrides: Sequence[str], results: Path) -> str:
     return run_command(name, *mask(options), results=results, command="explore")
 
 
-def _save_baselines(names: Sequence[str], overrides: Sequence[str]) -> None:
-    from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - slow to import.
+def _prepare_baselines(
+    names: Sequence[str], overrides: Sequence[str], *, read: bool, save: bool
+) -> dict[str, "SavedBaseline"]:
+    """Either `save` new baselines, or `read` the saved ones. Return those to compare with, by the experiment's name."""
+    if not (read or save):
+        return {}
+    from chaosctl.cli.baselines import read_baselines, save_baselines  # noqa: PLC0415 - slow to import.
 
-    save_baselines(names, overrides)
-
-
-def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:
-    from chaosctl.cli.baselines import read_baselines  # noqa: PLC0415 - slow to import.
-
+    if save:
+        save_baselines(names, overrides)
+        return {}
     return {saved.name: saved for saved in read_baselines(names, overrides)}
 
 

@@ -63,7 +63,8 @@ def runs_on_cluster(
     address: str, names: Sequence[str], seed: int | None, overrides: list[str], results: Path
 ) -> Iterator[list[Callable[[], SavedRun]]]:
     """Start experiments on a Dask cluster, and yield for each a function that waits for it. Raises BadInput."""
-    from chaosctl.applications.search.instances import Cluster, job_for  # noqa: PLC0415 - slow to import.
+    from chaosctl.applications.search.cluster import Cluster  # noqa: PLC0415 - slow to import.
+    from chaosctl.applications.search.protocol import job_for  # noqa: PLC0415 - slow to import.
 
     def wait(wait_for_folder: Callable[[], Path], file: Path) -> SavedRun:
         folder = wait_for_folder()

@@ -1,6 +1,6 @@
 """`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics.
 
-This module handles the options and the output, and `search/sweep.py` runs the seeds.
+This module handles the options and the output, and `search/sweep/` runs the seeds.
 """
 
 import sys
@@ -34,8 +34,10 @@ from chaosctl.reports.searches import sweep_text
 from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.planning import load_plans
 from chaosctl.search.seed_job import workers_for
-from chaosctl.search.sweep import Sweep, SweepOptions, as_document, keep_failures, keep_worst
-from chaosctl.search.sweep import sweep as run_sweep
+from chaosctl.search.sweep import Sweep, SweepOptions
+from chaosctl.search.sweep.document import as_document
+from chaosctl.search.sweep.runner import keep_failures, keep_worst
+from chaosctl.search.sweep.runner import sweep as run_sweep
 from chaosctl.support.errors import BadInput, ExitCode, naming_errors
 
 DEFAULT_SEEDS = {"simulation": 100, "processes": 10}
@@ -115,7 +117,7 @@ def show_sweep(result: Sweep, origin: Origin, results: Path, *, as_json: bool, a
         from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.
 
         # The page links to the failed runs. If none has failed, a sweep links to the one with the worst metrics.
-        if not (folders or result.options.swarm) and (worst := keep_worst(result, results)):
+        if not (folders or result.options.is_exploration) and (worst := keep_worst(result, results)):
             folders = {"worst run": worst}
         runs = {name: write_run_page(run, folder) for name, run in folders.items()}
         write_page(folder / f"{result.options.command}.html", sweep_page(document, runs))

@@ -9,18 +9,14 @@ then waits until the system has recovered.
 import re
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
-from typing import Any, ClassVar, Final, NamedTuple, Self
+from typing import Any, ClassVar, Final, Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field
 
 from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.targets import TargetField
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.values import (
-    DurationRange,
-    Range,
-    Share,
-)
+from chaosctl.experiment.values import DurationRange, Range, Share
 from chaosctl.node.file_points import FILE_POINT
 
 
@@ -79,6 +75,10 @@ TAKEOVER: Final = "takeover"
 ONE_LEADER: Final = "one-leader"
 """The `until` of a fault that outlasts its `duration` for as long as two nodes lead."""
 
+AwaitedLeadership = Literal["takeover", "one-leader"]
+
+TargetKind = Literal["node", "server", "maelstrom-service"]
+"""What a fault can hit: a node, the database or message broker of a pattern, or a store of Maelstrom such as lin-kv."""
 
 EACH: Final = "each"
 """The `target` that takes the nodes in turn."""
@@ -188,11 +188,17 @@ class FaultTable(TableModel):
         found = re.search(FILE_POINT, self.when.point or "")
         return found[0] if found else ""
 
-    def awaits_leaders(self) -> bool:
-        """Return whether the end of this fault depends on which nodes lead."""
-        return getattr(self, "until", None) in (TAKEOVER, ONE_LEADER)
+    def awaited_leadership(self) -> AwaitedLeadership | None:
+        """Return the fault's `until`, if its kind has that key and the value is TAKEOVER or ONE_LEADER."""
+        return None
 
-    def keys_of_steps(self) -> list[str]:
+    def awaits_leaders(self) -> bool:
+        return self.awaited_leadership() is not None
+
+    def is_failover(self) -> bool:
+        return self.awaited_leadership() == TAKEOVER
+
+    def stepwise_only_keys(self) -> list[str]:
         """Return the keys that this fault sets, and that have an effect only in a `stepwise` run."""
         keys = []
         if self.awaits_leaders():
@@ -200,10 +206,6 @@ class FaultTable(TableModel):
         if self.adaptive:
             keys.append("adaptive")
         return keys
-
-    def is_failover(self) -> bool:
-        """Return whether this fault lasts until another node takes over. The runner then decides when it ends."""
-        return False
 
     def written_out(self, node_count: int) -> Self:
         """Return this fault with its short forms expanded. For example, `target = "each"` gets its `count`.
@@ -220,8 +222,7 @@ class FaultTable(TableModel):
             yield Contradiction("target", '"each" needs `every`, the time from one node to the next, and no `when`.')
         if self.is_instant and self.duration:
             yield Contradiction("duration", f"has no effect, because the fault {self.kind} takes no time. Remove it.")
-        # A failover lasts as long as it takes. Any other wait for leaders only prolongs the fault's `duration`.
-        if self.awaits_leaders() and not self.is_failover() and (self.when or not self.duration):
+        if self.awaited_leadership() == ONE_LEADER and (self.when or not self.duration):
             yield Contradiction("until", "needs a `duration` to begin with, and does not go with `when`.")
 
     def requirements(self) -> Iterator[Requirement]:
@@ -239,8 +240,8 @@ class FaultTable(TableModel):
     def check_names(self, scope: Any, path: KeyPath) -> None:
         """Check the names in the keys of this kind, such as nodes and messages, and report unknown ones to `scope`."""
 
-    def target_kinds(self) -> tuple[str, ...]:
-        """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""
+    def target_kinds(self) -> tuple[TargetKind, ...]:
+        """Return what its `target` may name. Empty if the fault takes no target."""
         return ("node",)
 
     def selects_only_its_trigger(self) -> bool:

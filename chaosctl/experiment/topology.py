@@ -37,6 +37,8 @@ class RoundTrip(NamedTuple):
     seconds: float
     place: str = ""
     """The link that has this round trip, such as "between n1 and n3". It is empty for the network's usual latency."""
+    includes_sync: bool = False
+    """Whether `seconds` includes the time for which the receiver syncs its disk before it answers."""
 
 
 class Topology:

@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from chaosctl.experiment.fault_table import FaultNeed, Requirement
+from chaosctl.experiment.fault_table import FaultNeed, Requirement, TargetKind
 from chaosctl.experiment.placeholders import node_placeholders
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
@@ -50,7 +50,7 @@ class Command(Fault):
             problem = "has no effect, because neither command has a placeholder such as {name}. Remove this key."
             scope.diagnostics.add((*path, "target"), problem, at_key=True)
 
-    def target_kinds(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[TargetKind, ...]:
         """Allow nodes as targets. Without a `target`, the user's program decides by itself what it disturbs."""
         return () if self.target is None else ("node",)
 

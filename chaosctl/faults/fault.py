@@ -113,13 +113,13 @@ class Fault(FaultTable):
         """Return whether it hits only certain messages, which the user therefore expects to be sent."""
         return False
 
-    def single_messages(self) -> Match | None:
+    def match_table(self) -> Match | None:
         """Return the fault's `match` table, which selects single messages, or None if it has none."""
         return None
 
     def message_limit(self) -> int | None:
         """Return how many messages it is to hit, or None if it has no such limit."""
-        match = self.single_messages()
+        match = self.match_table()
         return match.count if match else None
 
     def advice_for_effect(self) -> str:

@@ -1,6 +1,7 @@
 """Faults of messages: delay, loss, duplicate, reorder, reset, half-open, status and bandwidth.
 
-`LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
+Each time that a fault strikes, `LinkFault.choose_target` builds an `Effect` that selects its messages
+(link_selection.py). The kind's `impose` then sets the fields that say what happens to them.
 
 In a built-in pattern, the key `message` names a type of message. A user's own services exchange bytes over TCP, so
 there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset,
@@ -10,21 +11,26 @@ Such a message passes the model of the network twice, so the filter of an effect
 
     effect.matches("api", "db", "COMMIT")    for the labelled message, only if the effect `selects_by_label`
     effect.matches("api", "db", TCP_DATA)    for the bytes that carry it
-
-Each time that a fault strikes, `choose_target` builds an effect with that filter, and the kind's `impose` adds what
-happens to the messages. It also notes the chosen nodes, its `Hit`, from which `clause` later words a report's sentence.
 """
 
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator
 
-from chaosctl.experiment.fault_table import Contradiction, FaultNeed, Match, Requirement, When
+from chaosctl.experiment.fault_table import (
+    AwaitedLeadership,
+    Contradiction,
+    FaultNeed,
+    Match,
+    Requirement,
+    TargetKind,
+    When,
+)
 from chaosctl.experiment.latency import ConstantSampler, sampler
 from chaosctl.experiment.model import DISTRIBUTIONS, Constant, Exponential, Latency, Lognormal, Uniform, means_clients
-from chaosctl.experiment.targets import Target, TargetField, target_names
+from chaosctl.experiment.targets import TargetField, target_names
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import check_end, check_message_filter, check_when
 from chaosctl.experiment.validation.scope import Scope
@@ -32,21 +38,18 @@ from chaosctl.experiment.values import Duration, DurationRange, Range, Share, du
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault, chosen_nodes
 from chaosctl.faults.hit import Hit
-from chaosctl.faults.network.effect import Effect
+from chaosctl.faults.link_selection import (
+    LinkFilter,
+    counts_per_link,
+    select_by_from_and_to,
+    select_by_match,
+    select_by_target,
+)
+from chaosctl.faults.network.effect import Effect, MessageFilter
 from chaosctl.faults.network.labelled import SMTP_MESSAGE, LabelledMessage, smtp_code
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.faults.occurrence import Occurrence
-from chaosctl.faults.targets import (
-    is_among,
-    is_leader_missing,
-    is_single_name,
-    name_matcher,
-    named_regions,
-    resolve_both_ends,
-    resolve_ends,
-    resolve_target,
-    sort_nodes,
-)
+from chaosctl.faults.targets import is_leader_missing, sort_nodes
 from chaosctl.faults.wording import Names, name_nodes
 from chaosctl.support.text import space_units
 from chaosctl.support.units import NS_PER_S, to_ns
@@ -56,9 +59,6 @@ MAX_BURST_NS = 10 * NS_PER_S
 
 A program whose connection pool is empty sends no more messages, so the burst might otherwise never end.
 """
-
-_LinkFilter = Callable[[str, str], bool]
-"""Takes a sender and a receiver, and returns whether a fault applies to their link."""
 
 
 class LinkFault(Fault):
@@ -106,19 +106,14 @@ class LinkFault(Fault):
         return self.message is not None or self.match is not None
 
     @property
-    def affects_clients(self) -> bool:
-        """Whether the fault applies to the requests of a service's clients, and not to the traffic between nodes.
-
-        That is so if `from` or `to` names only clients. We also assume it if the fault selects certain messages,
-        because without labels, the only single messages that chaosctl sees are those of clients. This property is thus
-        true for a fault that selects a label too, and a caller that allows labels must test for that itself.
-        """
-        if self.selects_messages:
-            return True
+    def names_only_clients(self) -> bool:
+        """Whether `from` or `to` names only clients, so that the fault spares the traffic between nodes."""
         for end in (self.source, self.dest):
             if end is not None and all(means_clients(name) for name in target_names(end)):
                 return True
         return False
+
+    # What loading a file asks.
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -148,8 +143,13 @@ class LinkFault(Fault):
         """Return whether it keeps the messages on its links back until it ends."""
         return False
 
-    def target_kinds(self) -> tuple[str, ...]:
-        return ("node", "service")  # "service" means one of Maelstrom's, such as lin-kv.
+    def target_kinds(self) -> tuple[TargetKind, ...]:
+        return ("node", "maelstrom-service")
+
+    def awaited_leadership(self) -> AwaitedLeadership | None:
+        return None if isinstance(self.until, When) else self.until
+
+    # What it does.
 
     def ends_at(self) -> When | None:
         return self.until if isinstance(self.until, When) else None
@@ -168,18 +168,18 @@ class LinkFault(Fault):
 
     def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         if occurrence.message is not None and self.selects_only_its_trigger():
-            self._select_message(occurrence.message, occurrence, control)
+            self._hit_trigger_message(occurrence.message, occurrence, control)
             return None
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
 
-        is_on_link: _LinkFilter | None
+        is_on_link: LinkFilter | None
         if self.match is not None:
-            is_on_link = self._select_by_match(self.match, occurrence, control)
+            is_on_link = select_by_match(self.match, occurrence, control)
         elif self.target is not None:
-            is_on_link = self._select_by_target(self.target, occurrence, control)
+            is_on_link = select_by_target(self.target, occurrence, control)
         else:
-            is_on_link = self._select_by_from_and_to(occurrence, control)
+            is_on_link = select_by_from_and_to(self.source, self.dest, occurrence, control)
         if is_on_link is None:
             return "its target was empty"
         wanted_type = self.message_type
@@ -194,10 +194,26 @@ class LinkFault(Fault):
         if self.match is not None:
             effect.skip = self.match.nth - 1
             effect.limit = self.match.count
-            effect.per_link = _counts_per_link(self.match, control)
+            effect.per_link = counts_per_link(self.match, control)
         self.impose(effect)
         occurrence.effect = effect
         return None
+
+    def _hit_trigger_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
+        """Apply the fault to a single message. The occurrence lasts as long as its delay, or else ends at once."""
+        occurrence.targets = sort_nodes((message.source, message.dest), control)
+        occurrence.sources = [message.source]
+        occurrence.dests = [message.dest]
+        occurrence.label = message.label
+
+        effect = Effect.on_message(message)
+        self.impose(effect)
+        occurrence.effect = effect
+        occurrence.length_ns = 0
+        if effect.delay is not None:  # Draw the delay now, because the occurrence must last exactly as long.
+            delay_s = effect.delay(control.random)
+            effect.delay = ConstantSampler(delay_s)
+            occurrence.length_ns = to_ns(delay_s)
 
     def impose(self, effect: Effect) -> None:
         """Set the fields of `effect` for this kind of fault. Subclasses must implement it."""
@@ -208,6 +224,8 @@ class LinkFault(Fault):
         dest = chosen_nodes(self.dest, hit.dests, regions)
         return super().fixed_to(hit, length, regions).model_copy(update={"source": source, "dest": dest})
 
+    # What reports say.
+
     def clause(self, hit: Hit, names: Names) -> str:
         """Return which messages it affects, and how.
 
@@ -216,11 +234,11 @@ class LinkFault(Fault):
             30 % of the "vote" messages    from n1 to the leader    are delayed by 50 ms
             _messages_phrase               link_phrase              effect_phrase
         """
-        effect = self.effect_phrase()
+        phrase = self.effect_phrase()
         are = "is" if self.message_limit() == 1 else "are"
-        if not effect:
+        if not phrase:
             return ""
-        return f"{self._messages_phrase(hit)}{self.link_phrase(hit, names)} {are} {effect}"
+        return f"{self._messages_phrase(hit)}{self.link_phrase(hit, names)} {are} {phrase}"
 
     def effect_phrase(self) -> str:
         """Return what becomes of a message, such as "lost". A kind that returns "" is described by its name."""
@@ -247,7 +265,7 @@ class LinkFault(Fault):
     def targets_certain_messages(self, hit: Hit) -> bool:
         return self.selects_messages or bool(hit.label)
 
-    def single_messages(self) -> Match | None:
+    def match_table(self) -> Match | None:
         return self.match
 
     def advice_for_effect(self) -> str:
@@ -267,63 +285,6 @@ class LinkFault(Fault):
         else:
             messages = f"{count} {noun}s"
         return f"{self.share() * 100:g} % of the {messages}" if self.share() < 1 else messages
-
-    def _select_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
-        """Apply the fault to a single message. The occurrence lasts as long as its delay, or else ends at once."""
-        occurrence.targets = sort_nodes((message.source, message.dest), control)
-        occurrence.sources = [message.source]
-        occurrence.dests = [message.dest]
-        occurrence.label = message.label
-
-        effect = Effect.on_message(message)
-        self.impose(effect)
-        occurrence.effect = effect
-        occurrence.length_ns = 0
-        if effect.delay is not None:  # Draw the delay now, because the occurrence must last exactly as long.
-            delay_s = effect.delay(control.random)
-            effect.delay = ConstantSampler(delay_s)
-            occurrence.length_ns = to_ns(delay_s)
-
-    # Each of the next three methods stores the targets in `occurrence`, and returns a filter for their links. None
-    # means that there is no target.
-
-    def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
-        occurrence.targets = resolve_target(target, control)
-        regions = named_regions(target, control)
-        occurrence.regions = regions
-        ends = frozenset(occurrence.targets + regions)
-        if not ends:
-            return None
-        return lambda source, dest: is_among(source, ends, control) or is_among(dest, ends, control)
-
-    def _select_by_from_and_to(self, occurrence: Occurrence, control: Control) -> _LinkFilter | None:
-        """Select by `from` and `to`. A key that is left out matches every sender or receiver."""
-        sources: frozenset[str] | None = None
-        dests: frozenset[str] | None = None
-        if self.source is not None and self.dest is not None:
-            sources, dests = resolve_both_ends(self.source, self.dest, control)
-        elif self.source is not None:
-            sources = resolve_ends(self.source, control)
-        elif self.dest is not None:
-            dests = resolve_ends(self.dest, control)
-        occurrence.targets = sort_nodes({*(sources or ()), *(dests or ())}, control)
-        if sources is not None:
-            occurrence.sources = _names_of(sources, control)
-        if dests is not None:
-            occurrence.dests = _names_of(dests, control)
-
-        def is_on_link(source: str, dest: str) -> bool:
-            is_sender = sources is None or is_among(source, sources, control)
-            return is_sender and (dests is None or is_among(dest, dests, control))
-
-        matches_nobody = sources == frozenset() or dests == frozenset()
-        return None if matches_nobody else is_on_link
-
-    def _select_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> _LinkFilter:
-        is_source = name_matcher(match.source, control)
-        is_dest = name_matcher(match.dest, control)
-        occurrence.targets = sort_nodes(target_names(match.source) + target_names(match.dest), control)
-        return lambda source, dest: is_source(source) and is_dest(dest)
 
 
 class Delay(LinkFault):
@@ -518,21 +479,15 @@ class Reset(LinkFault):
         effect.reset = self.probability
         if self.burst is not None:
             _widen_to_burst(effect, self.burst)
-        matches_link = effect.matches
-
-        def matches(source: str, dest: str, message_type: str) -> bool:
-            # A message comes by twice, as a label and as bytes. Only one of the two may reset its connection.
-            is_label = message_type != TCP_DATA
-            return is_label == effect.selects_by_label and matches_link(source, dest, message_type)
-
-        effect.matches = matches
+        # A message comes by twice, as a label and as bytes. Only one of the two may reset its connection.
+        effect.matches = _only_labels(effect.matches) if effect.selects_by_label else _only_bytes(effect.matches)
 
     def share(self) -> float:
         return self.probability
 
     def clause(self, hit: Hit, names: Names) -> str:
-        effect = "reset at random" if self.probability < 1 else "reset"
-        return f"connections{self.link_phrase(hit, names)} are {effect}"
+        phrase = "reset at random" if self.probability < 1 else "reset"
+        return f"connections{self.link_phrase(hit, names)} are {phrase}"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "connection reset"
@@ -559,9 +514,9 @@ class HalfOpen(LinkFault):
         return "" if sys.platform == "linux" else "only Linux tells whether a program uses keep-alive"
 
     def impose(self, effect: Effect) -> None:
-        effect.forgets = True
+        effect.is_half_open = True
         if effect.selects_by_label:
-            effect.reset = 1.0  # The connection of that message is lost. `forgets` makes the loss silent.
+            effect.reset = 1.0  # The connection of that message is lost, and `is_half_open` makes that silent.
 
     def clause(self, hit: Hit, names: Names) -> str:
         return f"connections{self.link_phrase(hit, names)} are half-open"
@@ -586,8 +541,7 @@ class Status(LinkFault):
     def impose(self, effect: Effect) -> None:
         effect.status = self.status
         effect.selects_by_label = True
-        matches_link = effect.matches
-        effect.matches = lambda source, dest, label: label != TCP_DATA and matches_link(source, dest, label)
+        effect.matches = _only_labels(effect.matches)
 
     def clause(self, hit: Hit, names: Names) -> str:
         label = hit.label or self.message_type or ""
@@ -627,6 +581,14 @@ def _name_in_match(name: str | None, names: Names) -> str:
     return "the leader" if name == "leader" else f"{name} nodes"
 
 
+def _only_labels(matches: MessageFilter) -> MessageFilter:
+    return lambda source, dest, message_type: message_type != TCP_DATA and matches(source, dest, message_type)
+
+
+def _only_bytes(matches: MessageFilter) -> MessageFilter:
+    return lambda source, dest, message_type: message_type == TCP_DATA and matches(source, dest, message_type)
+
+
 def _widen_to_burst(effect: Effect, resets: int) -> None:
     """Turn an effect into a burst, which resets the connection at each of the next `resets` labelled messages."""
     if effect.selects_by_label:
@@ -634,21 +596,3 @@ def _widen_to_burst(effect: Effect, resets: int) -> None:
     else:  # The fault names no label. So any message of a client's request counts, and each link has its own burst.
         effect.selects_by_label = effect.needs_id = effect.per_link = True
     effect.limit = resets
-
-
-def _counts_per_link(match: Match, control: Control) -> bool:
-    """Return whether `nth` and `count` apply to each link by itself, as in "the third message to each follower".
-
-    That needs both `from` and `to`, and one of them must stand for several nodes. In an application, all links share
-    one count, because chance decides which replica gets a request.
-    """
-    if control.has_labels or match.source is None or match.dest is None:
-        return False
-    is_one_link = is_single_name(match.source, control) and is_single_name(match.dest, control)
-    return not is_one_link
-
-
-def _names_of(ends: frozenset[str], control: Control) -> list[str]:
-    """Return the senders or receivers as faults.jsonl lists them. A region is listed without its nodes."""
-    in_regions = {node for end in ends for node in control.regions.get(end, ())}
-    return sorted(ends - in_regions)

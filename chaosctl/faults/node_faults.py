@@ -18,7 +18,14 @@ from typing import Annotated, Any, Literal, Self, cast, get_args
 
 from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, field_validator
 
-from chaosctl.experiment.fault_table import POWER_CUT, TAKEOVER, Contradiction, FaultNeed, Requirement
+from chaosctl.experiment.fault_table import (
+    POWER_CUT,
+    AwaitedLeadership,
+    Contradiction,
+    FaultNeed,
+    Requirement,
+    TargetKind,
+)
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import words_with_paths
 from chaosctl.experiment.validation.scope import Scope
@@ -131,11 +138,11 @@ class Crash(NodeFault):
         """How the crash damages one file of a service, or None if it does not."""
         return cast("Damage", self.disk) if self.disk in get_args(Damage) else None
 
-    def is_failover(self) -> bool:
-        return self.until == TAKEOVER
+    def awaited_leadership(self) -> AwaitedLeadership | None:
+        return self.until
 
-    def keys_of_steps(self) -> list[str]:
-        keys = super().keys_of_steps()
+    def stepwise_only_keys(self) -> list[str]:
+        keys = super().stepwise_only_keys()
         return [*keys, "sole_copy"] if self.sole_copy else keys
 
     def contradictions(self) -> Iterator[Contradiction]:
@@ -175,7 +182,7 @@ class Crash(NodeFault):
         if self.signal == "TERM":
             yield Requirement("signal", FaultNeed.SIGNALS)
 
-    def target_kinds(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[TargetKind, ...]:
         """Allow databases and brokers as targets only if the disk is kept."""
         return ("node", "server") if self.disk == "keep" else ("node",)
 
@@ -242,8 +249,8 @@ class Pause(NodeFault):
     """Also isolates the nodes, and resumes them this long before the isolation ends. An old leader then serves its
     clients before it can hear of the new leader."""
 
-    def is_failover(self) -> bool:
-        return self.until == TAKEOVER
+    def awaited_leadership(self) -> AwaitedLeadership | None:
+        return self.until
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -258,14 +265,12 @@ class Pause(NodeFault):
         """How long the nodes stay paused at least; 0 without a `duration`."""
         return self.duration.low - self.head_start if self.duration else 0
 
-    def target_kinds(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[TargetKind, ...]:
         return ("node", "server")
 
     def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
-        """Choose the targets, and with `head_start` also isolate them for the whole `duration`.
-
-        `is_cut` reads `occurrence.targets` only once the effect is active. The base class has filled them in by then.
-        """
+        """Choose the targets, and with `head_start` also isolate them for the whole `duration`."""
+        why_no_target = super().choose_target(occurrence, control)
 
         def is_cut(source: str, dest: str, _message_type: str) -> bool:
             is_between_nodes = source in control.nodes and dest in control.nodes
@@ -273,7 +278,7 @@ class Pause(NodeFault):
 
         if self.head_start:
             occurrence.effect = Effect(is_cut, cut=True)
-        return super().choose_target(occurrence, control)
+        return why_no_target
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
@@ -451,7 +456,10 @@ class Disk(NodeFault):
                 problem = "disk faults cannot affect a message broker. Choose a node or a database server."
                 scope.diagnostics.add(word_path, problem)
 
-    def target_kinds(self) -> tuple[str, ...]:
+    def awaited_leadership(self) -> AwaitedLeadership | None:
+        return self.until
+
+    def target_kinds(self) -> tuple[TargetKind, ...]:
         """Allow servers as targets only for `full`, because they use a real disk."""
         return ("node", "server") if self.mode == "full" else ("node",)
 
@@ -492,7 +500,7 @@ class Disconnect(NodeFault):
 
     kind: Literal["disconnect"] = "disconnect"
 
-    def target_kinds(self) -> tuple[str, ...]:
+    def target_kinds(self) -> tuple[TargetKind, ...]:
         return ("server",)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
@@ -539,7 +547,7 @@ class Operator(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         def end_at(node: str) -> None:
-            occurrence.acting.remove(node)
+            occurrence.running_actions.remove(node)
             occurrence.on_action_end()
 
         control = nodes.control
@@ -553,7 +561,7 @@ class Operator(NodeFault):
                 control.send_control(node, messages.Operator(command=self.command, arguments=self.arguments))
             elif control.administrator.begin(self.command, node, partial(end_at, node)):
                 occurrence.affected.add(node)
-                occurrence.acting.add(node)
+                occurrence.running_actions.add(node)
 
     def noun_phrase(self, name: str | None = None) -> str:
         return f'the operator\'s "{self.command}"'

@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple, Self
 
 from pydantic import ConfigDict, Field
 
-from chaosctl.experiment.fault_table import TAKEOVER, Contradiction
+from chaosctl.experiment.fault_table import AwaitedLeadership, Contradiction, TargetKind
 from chaosctl.experiment.targets import EntryField, RandomOf, Target, TargetEntry, TargetField, target_entries
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.faults import check_end, words_with_paths
@@ -107,12 +107,12 @@ class Partition(Fault):
     `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while two nodes lead.
     Both need `stepwise`, and wait at most for `recovery_timeout`."""
 
-    def keys_of_steps(self) -> list[str]:
-        keys = super().keys_of_steps()
+    def stepwise_only_keys(self) -> list[str]:
+        keys = super().stepwise_only_keys()
         return [*keys, "follower"] if self.follower else keys
 
-    def is_failover(self) -> bool:
-        return self.until == TAKEOVER
+    def awaited_leadership(self) -> AwaitedLeadership | None:
+        return self.until
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -153,8 +153,8 @@ class Partition(Fault):
     def has_sides(self) -> bool:
         return self.shape in (None, "isolate")
 
-    def target_kinds(self) -> tuple[str, ...]:
-        return ("node", "service")
+    def target_kinds(self) -> tuple[TargetKind, ...]:
+        return ("node", "maelstrom-service")
 
     def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         group_members = [name for group in self.groups or [] for name in group]

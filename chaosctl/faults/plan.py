@@ -3,8 +3,8 @@
 A *window* is the period in which one repetition of a fault is due. For example, `at = "1s"`, `every = "3s"` and
 `duration = "500ms"` give windows from 1 s to 1.5 s, from 4 s to 4.5 s, and so on until the workload ends.
 
-A fault may instead have a *trigger* (`when`), such as a certain message. Then `at` is the time at which the trigger is
-*armed*, which means that it begins to watch. The first window opens when the trigger fires.
+A fault may instead have a *trigger* (`when`), such as a certain message. Then `at` is the time at which the trigger
+begins to watch. The first window opens when the trigger fires.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ class PlannedFault(msgspec.Struct, eq=False):
 
     fault: Fault
     name: str
-    arm_after_ns: int
-    """Time from the origin until the trigger is armed."""
+    watch_after_ns: int
+    """Time from the origin until the trigger begins to watch."""
     windows: list[FaultWindow]
     """The windows that have not opened yet."""
     has_origin_passed: bool = False
@@ -53,7 +53,12 @@ class PlannedFault(msgspec.Struct, eq=False):
     occurrence_count: int = 0
     """Number of occurrences so far."""
     missed_start: MissedStart = MissedStart("")
-    """The reason to report if the fault never happens."""
+    """What keeps the fault from starting, as of its latest stage. It is reported if the fault never happens."""
+
+    @property
+    def is_ended_by_driver(self) -> bool:
+        """Whether it lasts until the runner calls `Schedule.end`, whatever its length is."""
+        return not self.has_timer or self.hold is not None
 
 
 class FaultWindow(msgspec.Struct, frozen=True):
@@ -80,14 +85,21 @@ class ScheduledOccurrence(Occurrence, kw_only=True):
     closes_ns: int | None = None
     """Run time at which the window closes. None: when the workload ends."""
     until: Trigger | None = None
-    """The trigger that ends it, armed when it is applied."""
+    """The trigger that ends it, which watches from when it is applied."""
     due_ns: int | None = None
-    """When it would start if timers were never late. None if it has waited for a trigger or a target."""
+    """When it would start if timers were never late. None if a trigger has started it."""
+    has_waited_for_target: bool = False
     planned_end_ns: int = END_OF_TIME
     """When it would end if timers were never late."""
 
     def open_window(self, now_ns: int) -> None:
         self.closes_ns = None if self.window.length_ns is None else now_ns + self.window.length_ns
+
+    def timer_lateness_ns(self, start_ns: int) -> int:
+        """Return by how much a late timer has delayed its start."""
+        if self.due_ns is None or self.has_waited_for_target:
+            return 0
+        return start_ns - self.due_ns
 
     def end_time_ns(self, start_ns: int) -> int | None:
         """Return when it must end, or None if no time limits it.
@@ -104,7 +116,7 @@ class ScheduledOccurrence(Occurrence, kw_only=True):
 
 def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:
     at_ns = _draw_ns(fault.at, random) or 0
-    start_ns = at_ns if fault.when is None else 0  # With a trigger, `at` delays the arming instead.
+    start_ns = at_ns if fault.when is None else 0  # With a trigger, `at` delays that trigger instead.
     windows = [_draw_window(fault, start_ns, random, turn=0)]
 
     # Without `every`, all windows have the same start. A trigger then opens one of them each time that it fires.
@@ -113,7 +125,7 @@ def _plan_fault(fault: Fault, name: str, random: Random, load_ns: int) -> Planne
     while len(windows) < count and start_ns < load_ns:
         start_ns += _draw_ns(fault.every, random) or 0
         windows.append(_draw_window(fault, start_ns, random, turn=len(windows)))
-    return PlannedFault(fault, name, arm_after_ns=at_ns, windows=windows)
+    return PlannedFault(fault, name, watch_after_ns=at_ns, windows=windows)
 
 
 def _draw_window(fault: Fault, start_ns: int, random: Random, turn: int) -> FaultWindow:

@@ -4,13 +4,13 @@ Take a crash of the leader with `at = "1s"` and `duration = "3s"`. Its *window*,
 1 s. If no node leads yet, the schedule tries again after each event. Once there is a leader, it logs the *occurrence*
 and applies it, and at 4 s it ends it. A fault with a trigger (`when`) first takes the steps in brackets:
 
-    _schedule --> (_arm --> _fire -->) _open_window --> _apply_or_wait --> _apply --> _end
+    _schedule --> (_watch --> _fire -->) _open_window --> _apply_or_wait --> _apply --> _end_occurrence
 
 When the workload (or *load*) ends, all faults end. A fault that would have lasted longer is logged as *cut short*.
 A fault that never happened is logged too, with the reason.
 
 A crash or stall at a *point*, which is a named place in a node's code, takes another path. The runner would react too
-late, so `_arm_to_act` tells the node in advance. The node acts by itself, and `saw_point` then records the occurrence.
+late, so it *arms* the point in advance. The node acts by itself, and `saw_point` then records the occurrence.
 """
 
 from __future__ import annotations
@@ -30,12 +30,7 @@ from chaosctl.faults.network.labelled import LabelledMessage, SeenLabels
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import UNNUMBERED
 from chaosctl.faults.plan import PlannedFault, ScheduledOccurrence, plan_faults
-from chaosctl.faults.row import (
-    FaultPhase,
-    FaultRow,
-    MissedStart,
-    as_recorded,
-)
+from chaosctl.faults.row import FaultPhase, FaultRow, MissedStart, as_recorded
 from chaosctl.faults.targets import resolve_target
 from chaosctl.faults.triggers import PointPass, Trigger, TriggerPoint, self_acting_nodes
 from chaosctl.faults.wording import Names
@@ -66,9 +61,9 @@ class Schedule:
         self._nodes = Nodes(control)
 
         self._planned: list[PlannedFault] = []
-        self._armed: dict[PlannedFault, Trigger] = {}  # The triggers that can still fire.
+        self._waiting_triggers: dict[PlannedFault, Trigger] = {}
         self._left_to_nodes: dict[PointPass, ScheduledOccurrence] = {}  # Nodes will start these by themselves.
-        self._without_target: list[ScheduledOccurrence] = []  # Due, but waiting for a target.
+        self._waiting_for_target: list[ScheduledOccurrence] = []  # Their windows are open.
         self._active: dict[int, ScheduledOccurrence] = {}  # By number, in the order in which they began.
         self._seen_labels = SeenLabels()
         self._occurrence_numbers = count()
@@ -80,13 +75,11 @@ class Schedule:
         """Plan all faults, and schedule those that do not follow another one. Call this at time 0."""
         self._planned = plan_faults(self._faults, self._control.random, self._load_ns)
         for planned in self._planned:
-            # This reason stays only if the fault is never scheduled: `_schedule` replaces it.
-            planned.missed_start = MissedStart(
-                f'it follows "{planned.fault.after}", which did not end',
-                "Let that fault end earlier, or raise duration",
-            )
             if planned.fault.after is None:
                 self._schedule(planned, 0)
+            else:
+                why = f'it follows "{planned.fault.after}", which did not end'
+                planned.missed_start = MissedStart(why, "Let that fault end earlier, or raise duration")
 
     def saw_message(self, source: str, dest: str, message_type: str) -> None:
         """Report a message before it is routed, so that a fault that it triggers can affect it."""
@@ -96,14 +89,14 @@ class Schedule:
     def saw_labelled(self, message: LabelledMessage) -> None:
         """Report a message between a user's services, in place of `saw_message`. The runner reports all of these."""
         self._seen_labels.add(message.label)
-        if self._armed or self._active:
+        if self._waiting_triggers or self._active:
             self._notify_triggers(lambda trigger: trigger.saw_labelled(message), message.source, message)
 
     def saw_event(self, node: str, event: str) -> None:
         """Report a node's event. `control.leaders` must already reflect it."""
         if event in self._wanted_events:
             self._notify_triggers(lambda trigger: trigger.saw_event(node, event), node)
-        for occurrence in self._without_target.copy():
+        for occurrence in self._waiting_for_target.copy():
             self._apply_or_wait(occurrence)
 
     def saw_point(self, node: str, point: str, nth: int) -> None:
@@ -136,32 +129,32 @@ class Schedule:
         self._has_load_ended = True
         for occurrence in reversed(list(self._active.values())):
             # An operator's action that is under way cannot be undone, so we leave it, and the runner waits for it.
-            if is_early or not occurrence.acting:
+            if is_early or not occurrence.running_actions:
                 self._undo(occurrence, is_cut_short=occurrence.planned_end_ns > self._control.now_ns())
         for planned in self._planned:
             if planned.occurrence_count:
                 continue
             if is_early:
                 missed = MissedStart("the run ended early")
-            elif planned in self._armed:
-                missed = self._armed[planned].why_not_fired()
+            elif planned in self._waiting_triggers:
+                missed = self._waiting_triggers[planned].why_not_fired()
             else:
                 missed = planned.missed_start
             self._log(planned, next(self._occurrence_numbers), "never", why=missed.why, advice=missed.advice)
-        self._armed.clear()
-        self._without_target.clear()
+        self._waiting_triggers.clear()
+        self._waiting_for_target.clear()
 
     def active_names(self) -> list[str]:
         """Return the names of the faults that are active now, in the order in which they began."""
         faults = [occurrence.planned.fault for occurrence in self._active.values()]
         return [fault.name or fault.kind for fault in faults]
 
-    # Calls from a driver, which chooses its faults one by one during the run: `add`, wait, then `withdraw`.
+    # Calls from a driver, which chooses its faults one by one during the run: `add`, wait, then `stop_waiting`.
 
     def add(self, fault: FaultTable, *, has_timer: bool = True) -> PlannedFault:
-        """Schedule another fault during the run. Its times count from now. Without a timer, `end_hold` must end it.
+        """Schedule another fault during the run. Its times count from now. Without a timer, `end` must end it.
 
-        The runner may withdraw a fault whose message did not come, and add it again for a second try. We then forget
+        The runner may give up a fault whose message did not come, and add it again for a second try. We then forget
         the first try. Otherwise `end_load` would log that the fault never happened, even if the second try worked.
         """
         self._planned = [other for other in self._planned if other.occurrence_count or other.fault != fault]
@@ -172,33 +165,33 @@ class Schedule:
         self._schedule(planned, self._control.now_ns())
         return planned
 
-    def withdraw(self, planned: PlannedFault) -> None:
+    def stop_waiting(self, planned: PlannedFault) -> None:
         """Stop waiting for a fault's trigger or target. If it has not started, `planned.missed_start` says why."""
-        self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
-        if planned in self._armed:
-            planned.missed_start = self._armed.pop(planned).why_not_fired()
+        self._waiting_for_target = [waiting for waiting in self._waiting_for_target if waiting.planned is not planned]
+        if planned in self._waiting_triggers:
+            planned.missed_start = self._waiting_triggers.pop(planned).why_not_fired()
         if any(occurrence.planned is planned for occurrence in self._left_to_nodes.values()):
             self._control.disarm()
             # A node may reach its point just before it is disarmed. The caller will not end that occurrence any more,
             # so a timer must.
             planned.has_timer = True
 
-    def resolve(self, target: Target) -> list[str]:
-        """Return the nodes that a target stands for now, so that several faults can hit the same ones."""
-        return resolve_target(target, self._control)
+    def end(self, planned: PlannedFault) -> None:
+        """End a fault now, if it is active."""
+        for occurrence in list(self._active.values()):
+            if occurrence.planned is planned:
+                self._end_occurrence(occurrence)
 
-    def cancel(self, planned: PlannedFault) -> None:
+    def discard(self, planned: PlannedFault) -> None:
         """End a fault. If it has not started, forget it, so that the recording does not say that it never happened."""
-        self.withdraw(planned)
-        self.end_hold(planned)
+        self.stop_waiting(planned)
+        self.end(planned)
         if not planned.occurrence_count:
             self._planned.remove(planned)
 
-    def end_hold(self, planned: PlannedFault) -> None:
-        """End a fault that has no timer, such as one that has held a message back (`PlannedFault.hold`)."""
-        for occurrence in list(self._active.values()):
-            if occurrence.planned is planned:
-                self._end(occurrence)
+    def resolve(self, target: Target) -> list[str]:
+        """Return the nodes that a target stands for now, so that several faults can hit the same ones."""
+        return resolve_target(target, self._control)
 
     def has_effect(self, planned: PlannedFault) -> bool:
         """Return whether a fault is active, and has affected a node or a message so far."""
@@ -206,18 +199,18 @@ class Schedule:
 
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
-        return bool(self._active or self._without_target)
+        return bool(self._active or self._waiting_for_target)
 
     # Opening windows.
 
     def _schedule(self, planned: PlannedFault, origin_ns: int) -> None:
-        """Schedule a fault's first window, or the arming of its trigger. Its times count from `origin_ns`."""
+        """Schedule a fault's first window, or the start of its trigger. Its times count from `origin_ns`."""
         planned.has_origin_passed = True
         planned.missed_start = MissedStart("the workload ended first")
         if planned.fault.when is None:
             self._set_window_timer(planned, origin_ns)
         else:
-            self._call_during_load(origin_ns + planned.arm_after_ns, lambda: self._arm(planned))
+            self._call_during_load(origin_ns + planned.watch_after_ns, lambda: self._watch(planned))
 
     def _set_window_timer(self, planned: PlannedFault, origin_ns: int) -> None:
         """Set a timer for the fault's next window. Each window schedules its successor when it opens."""
@@ -231,8 +224,8 @@ class Schedule:
 
         self._call_during_load(origin_ns + planned.windows[0].start_ns, on_timer)
 
-    def _arm(self, planned: PlannedFault) -> None:
-        assert planned.fault.when is not None, "only a fault with a trigger is armed"
+    def _watch(self, planned: PlannedFault) -> None:
+        assert planned.fault.when is not None, "only a fault with a trigger watches"
         trigger = self._create_trigger(planned.fault.when)
         if point := trigger.point:
             acting_nodes = self_acting_nodes(planned.fault, point, self._control)
@@ -240,7 +233,7 @@ class Schedule:
                 self._leave_to_nodes(planned, point, acting_nodes)
                 return
             point.arm_to_report(self._control)
-        self._armed[planned] = trigger
+        self._waiting_triggers[planned] = trigger
 
     def _create_trigger(self, when: When) -> Trigger:
         self._wanted_events.add(when.event)
@@ -251,17 +244,17 @@ class Schedule:
     ) -> None:
         """Evaluate all triggers before acting on any, so that one event cannot both start and end a fault."""
         to_end = [active for active in self._active.values() if active.until is not None and fires(active.until)]
-        to_start = [planned for planned, trigger in self._armed.items() if fires(trigger)]
+        to_start = [planned for planned, trigger in self._waiting_triggers.items() if fires(trigger)]
         for occurrence in to_end:
-            self._end(occurrence)
+            self._end_occurrence(occurrence)
         for planned in to_start:
             self._fire(planned, fired_by, message)
 
     def _fire(self, planned: PlannedFault, fired_by: str, message: LabelledMessage | None) -> None:
         """Open the fault's next window, unless its previous occurrence is still active or waits for a target.
 
-        With `every`, the trigger opens only the first window, and timers open the others. Without it, the trigger stays
-        armed and opens one window each time that it fires, until it has used up the fault's `count`.
+        With `every`, the trigger opens only the first window, and timers open the others. Without it, the trigger keeps
+        watching and opens one window each time that it fires, until it has used up the fault's `count`.
         """
         if planned.active_count or self._waits_for_target(planned):
             return
@@ -269,7 +262,7 @@ class Schedule:
         window = planned.windows.pop(0)
         repeats_by_timer = planned.fault.every is not None
         if repeats_by_timer or not planned.windows:
-            del self._armed[planned]
+            del self._waiting_triggers[planned]
         if repeats_by_timer:
             self._set_window_timer(planned, self._control.now_ns())
         if message is not None and planned.hold is not None:
@@ -280,7 +273,7 @@ class Schedule:
         """Apply the fault now, or let it wait for a target until the window closes."""
         occurrence.open_window(self._control.now_ns())
         self._apply_or_wait(occurrence)
-        if occurrence in self._without_target and occurrence.closes_ns is not None:
+        if occurrence in self._waiting_for_target and occurrence.closes_ns is not None:
             self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
 
     def _apply_or_wait(self, occurrence: ScheduledOccurrence) -> None:
@@ -291,18 +284,18 @@ class Schedule:
         why_no_target = fault.choose_target(occurrence, self._control)
         if why_no_target is not None:
             occurrence.planned.missed_start = MissedStart(why_no_target)
-            occurrence.due_ns = None  # If it starts later, `_schedule_end` must not take that for a late timer.
-            if occurrence not in self._without_target:
-                self._without_target.append(occurrence)
+            occurrence.has_waited_for_target = True
+            if occurrence not in self._waiting_for_target:
+                self._waiting_for_target.append(occurrence)
             return
-        if occurrence in self._without_target:
-            self._without_target.remove(occurrence)
+        if occurrence in self._waiting_for_target:
+            self._waiting_for_target.remove(occurrence)
         self._apply(occurrence)
 
     def _close_window(self, occurrence: ScheduledOccurrence) -> None:
         """Give up a window in which there was no target."""
-        if occurrence in self._without_target:
-            self._without_target.remove(occurrence)
+        if occurrence in self._waiting_for_target:
+            self._waiting_for_target.remove(occurrence)
             why_no_target = occurrence.planned.missed_start.why
             occurrence.planned.missed_start = MissedStart(f"{why_no_target} while it was due")
             self._schedule_faults_after(occurrence.planned)
@@ -322,23 +315,23 @@ class Schedule:
 
         if occurrence.effect is not None:
             self._add_effect(occurrence.effect, occurrence)
-        occurrence.on_action_end = partial(self._end_unless_acting, occurrence)
+        occurrence.on_action_end = partial(self._end_after_actions, occurrence)
         fault.apply(occurrence, self._nodes)
 
         if fault.is_instant:
-            self._end_unless_acting(occurrence)
+            self._end_after_actions(occurrence)
         else:
             self._schedule_end(occurrence)
 
-    def _end_unless_acting(self, occurrence: ScheduledOccurrence) -> None:
-        if not occurrence.acting:
-            self._end(occurrence)
+    def _end_after_actions(self, occurrence: ScheduledOccurrence) -> None:
+        if not occurrence.running_actions:
+            self._end_occurrence(occurrence)
 
     def _add_effect(self, effect: Effect, occurrence: ScheduledOccurrence) -> None:
         """Put an occurrence's effect on the network. If it hits only a few messages, it ends after the last one."""
 
         def end_soon() -> None:  # It uses a timer, because the network is still routing that last message.
-            self._control.call_at(self._control.now_ns(), partial(self._end, occurrence))
+            self._control.call_at(self._control.now_ns(), partial(self._end_occurrence, occurrence))
 
         effect.occurrence = occurrence.number
         effect.on_spent = end_soon
@@ -353,14 +346,12 @@ class Schedule:
                 occurrence.until.point.arm_to_report(self._control)
         now_ns = self._control.now_ns()
         end_ns = occurrence.end_time_ns(now_ns)
-        is_ended_by_driver = not occurrence.planned.has_timer or occurrence.planned.hold is not None  # See `end_hold`.
-        if end_ns is not None and not is_ended_by_driver:
+        if end_ns is not None and not occurrence.planned.is_ended_by_driver:
             # A fault that is to end with the workload must not count as cut short only because its timer was late.
-            lateness_ns = 0 if occurrence.due_ns is None else now_ns - occurrence.due_ns
-            occurrence.planned_end_ns = end_ns - lateness_ns
-            self._control.call_at(end_ns, partial(self._end, occurrence))
+            occurrence.planned_end_ns = end_ns - occurrence.timer_lateness_ns(now_ns)
+            self._control.call_at(end_ns, partial(self._end_occurrence, occurrence))
 
-    def _end(self, occurrence: ScheduledOccurrence) -> None:
+    def _end_occurrence(self, occurrence: ScheduledOccurrence) -> None:
         """Undo an occurrence if it is still active, and schedule the faults that follow it."""
         if not occurrence.has_ended:
             self._undo(occurrence)
@@ -394,7 +385,7 @@ class Schedule:
                 self._schedule(planned, self._control.now_ns())
 
     def _waits_for_target(self, planned: PlannedFault) -> bool:
-        return any(occurrence.planned is planned for occurrence in self._without_target)
+        return any(occurrence.planned is planned for occurrence in self._waiting_for_target)
 
     def _call_during_load(self, time_ns: int, action: Callable[[], object]) -> None:
         """Run an action at `time_ns`, or now if that has passed. Skip it if the workload ends first."""
@@ -465,4 +456,4 @@ class Schedule:
         # When the workload ends, the runner tells all nodes to disarm their points. But a node that was paused may
         # reach one before it reads that message. `end_load` has already run, so we must end this occurrence here.
         if self._has_load_ended:
-            self._control.call_at(self._control.now_ns() + LATE_RESTART_NS, lambda: self._end(occurrence))
+            self._control.call_at(self._control.now_ns() + LATE_RESTART_NS, lambda: self._end_occurrence(occurrence))

@@ -1,9 +1,9 @@
 """Resolves the target of a fault to nodes, at the moment when the fault starts.
 
-A target lists *single names*, roles, regions, and *keywords* such as `leader` and `random`.
-For example, `["leader", "random"]`
-stands for the current leader and one other node. A single name stands for itself: a node, a server, a client, or a
-Maelstrom service such as `lin-kv`. `{ random = "worker" }` draws one node of those that its names stand for.
+A target lists *single names*, roles, regions, and *keywords* such as `leader` and `random`. For example,
+`["leader", "random"]` stands for the current leader and one other node. A single name stands for itself: a node, a
+server, a client, or a Maelstrom service such as `lin-kv`. `{ random = "worker" }` draws one node of those that its
+names stand for.
 
 Most functions here resolve a target once. `name_matcher` is for triggers and message filters, which instead test each
 sender or receiver as it comes.
@@ -51,27 +51,22 @@ def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) ->
     resolved.append([node for node in control.nodes if node not in named])
 
     unnamed_regions = [region for region in control.client_regions if region not in named]
-    side = _side_of_other_clients(groups, resolved, control)
-    side.extend(unnamed_regions)  # This changes one of the lists in `resolved`.
+    resolved[_side_of_other_clients(groups, resolved, control)] += unnamed_regions
     return [group for group in resolved if group]
 
 
-def _side_of_other_clients(
-    groups: Sequence[Sequence[TargetEntry]], resolved: list[list[str]], control: Control
-) -> list[str]:
-    """Return the group in `resolved` that gets the client regions which the file puts in no group.
+def _side_of_other_clients(groups: Sequence[Sequence[TargetEntry]], resolved: list[list[str]], control: Control) -> int:
+    """Return the index of the group in `resolved` that gets the client regions which the file puts in no group.
 
     They join the remaining nodes: the group with "rest", or else the extra group at the end of `resolved`. If no node
     remains and the partition names no region, they join the largest group instead.
     """
-    rest = resolved[-1]
-    for group, members in zip(groups, resolved, strict=False):
-        if "rest" in group:
-            rest = members
-            break
-    if rest or any(named_regions(group, control) for group in groups):
+    extra_group = len(groups)
+    rest = next((index for index, group in enumerate(groups) if "rest" in group), extra_group)
+    if resolved[rest] or any(named_regions(group, control) for group in groups):
         return rest
-    return max(resolved, key=len)  # The partition only divides the nodes, and is not meant to cut off clients.
+    # The partition only divides the nodes, and is not meant to cut off clients.
+    return resolved.index(max(resolved, key=len))
 
 
 def resolve_ends(target: Target, control: Control, taken: Collection[str] = ()) -> frozenset[str]:
@@ -129,7 +124,7 @@ def is_among(name: str, ends: frozenset[str], control: Control) -> bool:
 
 
 def asks_for_leader(target: Target | None, control: Control) -> bool:
-    """Return whether the target has a keyword whose meaning changes during a run."""
+    """Return whether the target has one of the keywords "leader", "leaders" and "follower"."""
     return any(name in LEADER_TARGETS or _means_follower(name, control) for name in target_names(target))
 
 
@@ -174,23 +169,20 @@ def _resolve_entry(entry: TargetEntry, control: Control, taken: Collection[str])
     if isinstance(entry, str):
         return _resolve_name(entry, control, taken)
     candidates = [node for node in resolve_target(entry.names, control, taken) if node not in taken]
-    return _sample("random", candidates, control)
+    return _draw_node(candidates, control)
 
 
 def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collection[str]:
-    candidates = [node for node in control.nodes if node not in taken]
     if name in _single_targets(control):
         return [name]
     if name in LEADER_TARGETS:  # Takes precedence over a role that is also called "leader".
         return _leaders(name, control)
     if name in (*control.placement, *control.regions):
         return (control.placement | control.regions)[name]
-    if name in ("random", FOLLOWER, STANDBY, "minority", "majority"):
-        return _sample(name, candidates, control)
     if name == "all":
         return control.nodes
-    if name == "rest":
-        return candidates
+    if name in _CHOOSERS:
+        return _CHOOSERS[name]([node for node in control.nodes if node not in taken], control)
     raise BadInput(f'unknown target "{name}". Valid: {", ".join(control.nodes)}.')
 
 
@@ -222,29 +214,50 @@ def _followers(control: Control) -> list[str]:
     return [node for node in control.live() if node in followers]
 
 
-def _sample(keyword: str, candidates: list[str], control: Control) -> list[str]:
-    """Return the `candidates` that a keyword chooses.
+# The keywords that choose among `candidates`, which are the nodes that no earlier entry has taken.
 
-    "random" draws one node, a running one if possible, and "follower" draws one follower. "minority" and "majority"
-    draw that many voters. Only "standby" is not random.
+
+def _draw_node(candidates: list[str], control: Control) -> list[str]:
+    """Draw one node, a running one if possible."""
+    running = [node for node in control.live() if node in candidates]
+    return _draw(1, running or candidates, control)
+
+
+def _draw_follower(candidates: list[str], control: Control) -> list[str]:
+    return _draw(1, [node for node in _followers(control) if node in candidates], control)
+
+
+def _draw_majority(candidates: list[str], control: Control) -> list[str]:
+    voters = control.voters()
+    return _draw(majority(len(voters)), [node for node in candidates if node in voters], control)
+
+
+def _draw_minority(candidates: list[str], control: Control) -> list[str]:
+    """Draw the most voters that still leave a majority: 2 of 5, but 1 of 4."""
+    voters = control.voters()
+    return _draw(len(voters) - majority(len(voters)), [node for node in candidates if node in voters], control)
+
+
+def _standby(candidates: list[str], control: Control) -> list[str]:
+    """Return a running node of the failover group that does not lead.
+
+    Unlike a follower, a standby exists even while no node leads, so that an operator can promote it then. We take the
+    last node of the group, because that node is the standby at the start of a run.
     """
-    if keyword == STANDBY:
-        # Unlike a follower, a standby exists even while no node leads, so that an operator can promote it then. We take
-        # the last node of the group, because that node is the standby at the start of a run.
-        waiting = set(control.live()).intersection(candidates).difference(control.leaders())
-        standbys = [node for node in control.failover_group if node in waiting]
-        return [standbys[-1]] if standbys else []
-    if keyword == FOLLOWER:
-        candidates = [node for node in _followers(control) if node in candidates]
-        count = 1
-    elif keyword == "random":
-        running = [node for node in control.live() if node in candidates]
-        if running:
-            candidates = running
-        count = 1
-    else:
-        candidates = [node for node in candidates if node in control.voters()]
-        count = majority(len(control.voters()))
-        if keyword == "minority":
-            count = len(control.voters()) - count  # The most nodes that still leave a majority: 2 of 5, but 1 of 4.
-    return control.random.sample(candidates, min(count, len(candidates)))
+    waiting = set(control.live()).intersection(candidates).difference(control.leaders())
+    standbys = [node for node in control.failover_group if node in waiting]
+    return [standbys[-1]] if standbys else []
+
+
+def _draw(count: int, nodes: list[str], control: Control) -> list[str]:
+    return control.random.sample(nodes, min(count, len(nodes)))
+
+
+_CHOOSERS: dict[str, Callable[[list[str], Control], list[str]]] = {
+    "random": _draw_node,
+    FOLLOWER: _draw_follower,
+    "majority": _draw_majority,
+    "minority": _draw_minority,
+    STANDBY: _standby,
+    "rest": lambda candidates, _control: candidates,
+}

@@ -8,9 +8,12 @@ messages. From those rows we compute the *picture* that the page in the browser 
        ▲                                                          │
        └─────────────── picture ────── picture.py ◄───── rows ────┘
 
-    game.py         which moves are possible, and the file that they make
-    picture.py      what a run looks like at one time
-    data.py         what each simulated node holds, as its pattern declares with `Role.variables`
+    game.py         keeps the moves, and refuses those that are not possible
+    moves.py        what a move is, and how the file spells it
+    fault_menu.py   which fault a click starts or ends
+    preparation.py  turns the original experiment into the file of a game, which game_file.py plans and saves
+    picture.py      what a run looks like at one time; events.py keeps what it needs of the events so far
+    data.py         snapshots of each simulated node, with its variables (items.py) and timeouts (timeouts.py)
     remedies.py     the same moves with a *remedy*: another design, which may prevent the failure
     results.py      the verdict so far, what clients were told, and the results without and with a remedy
     engine.py       the base class of simulated.py and live.py, the two ways to run a game

@@ -92,10 +92,10 @@ class Player:
             if order.start:
                 faults[order.start["name"]] = self.schedule.add(decode_fault(Fault, order.start))
             for name in order.ends:
-                self.schedule.cancel(faults.pop(name))
+                self.schedule.discard(faults.pop(name))
         for fault in faults.values():
             if not fault.occurrence_count:  # A crash whose triggering message or event has not come.
-                self.schedule.cancel(fault)
+                self.schedule.discard(fault)
         await clock.sleep_until(order.end_ns)
 
 

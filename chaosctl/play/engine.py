@@ -14,8 +14,9 @@ import msgspec
 from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.node.challenge import TablesByName
-from chaosctl.play.data import Holding
-from chaosctl.play.game import Game, MoveRefused, PlayerCommand
+from chaosctl.play.data import NodeSnapshot
+from chaosctl.play.game import Game
+from chaosctl.play.moves import MoveRefused, PlayerCommand
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_S
 
@@ -77,7 +78,7 @@ class ShownRun(NamedTuple):
     plan: Plan
     info: RunInfo
     rows: Rows
-    holdings: dict[str, Holding]
+    snapshots: dict[str, NodeSnapshot]
     """What each node holds now, if chaosctl can look into the nodes."""
     forecast: Forecast | None
 

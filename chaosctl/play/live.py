@@ -23,7 +23,8 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.faults.row import FaultRow
 from chaosctl.play.driver import Begun, ChangeFaults, FinishGame, GameJob
 from chaosctl.play.engine import Engine, PlaybackControl
-from chaosctl.play.game import Game, Move, MoveRefused, PlayerCommand
+from chaosctl.play.game import Game
+from chaosctl.play.moves import Move, MoveRefused, PlayerCommand
 from chaosctl.runner.result import Failed
 from chaosctl.search.recorded import judge_again
 from chaosctl.services.linux.programs import python_command
@@ -55,7 +56,7 @@ class Live(Engine):
             stdout=subprocess.PIPE,
             start_new_session=True,
         )
-        self._send(GameJob(game.text_without_moves(), str(game.file), str(results)))
+        self._send(GameJob(game.text_without_moves(), str(game.file.path), str(results)))
         self._reader = threading.Thread(target=self._read_reports, daemon=True)
         self._reader.start()
 
@@ -90,7 +91,7 @@ class Live(Engine):
         if not self._begun:
             raise RunError("the game ended before the system had started, so there is nothing to save.")
         folder = Path(self._begun.folder)
-        if self.game.has_thresholds and read_run(folder).recording.complete:
+        if self.game.file.has_thresholds and read_run(folder).recording.complete:
             # The run began with a file that had no faults, and so lacked the thresholds that need a fault. The saved
             # file has these thresholds, so judge the run again.
             judge_again(folder, [], write=True)
@@ -131,8 +132,8 @@ class Live(Engine):
         # The file rounds up both `at` and `duration` to a millisecond, and each fault must still end within the run.
         end_ns = max([end_ns, *(move.time_ns + 2 * NS_PER_MS for move in moves)])
         tables = self.game.tables(moves, rows, until_ns=end_ns)
-        self.game.save(end_ns, tables)
-        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(self.game.plan_until(end_ns, tables).experiment))
+        self.game.file.save(end_ns, tables)
+        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(self.game.file.plan_until(end_ns, tables).experiment))
 
     def _run_time_ns(self) -> int:
         return time.monotonic_ns() - self._begun.zero_ns if self._begun else 0

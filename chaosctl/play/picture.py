@@ -4,17 +4,11 @@ The picture comes from the recorded rows, so the run may be simulated or on real
 participant of a transaction is *in doubt*, that is, waits for the decision, comes from `analysis/history/`, as it does
 for the checks.
 
-The timeline has the same facts as the report, such as crashes and new leaders. Between them stand *key steps*: events
-and messages for which the pattern has a few words of explanation.
-
-A simulated node shows its *holding*, the data that data.py has read from it. A node without a holding shows its *cells*
-in the report's table of states, which have the values that it last reported in events.
-
 All texts are free of control characters, and the page escapes their HTML.
 """
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from operator import attrgetter
@@ -25,21 +19,19 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.leadership import known_until_ns, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
-from chaosctl.analysis.history.transactions import branches_of
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
-from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, LOG_ENTRY
 from chaosctl.node.messages import RUNNER
-from chaosctl.play.data import Holding, Item, RunningTimeout, plain_item
+from chaosctl.play.data import NodeSnapshot
+from chaosctl.play.events import MAX_LINES, FollowedEvents
 from chaosctl.play.game import opening_ns
-from chaosctl.reports.html.states import CellChange, Cells, transaction_of
-from chaosctl.reports.sequence.threads import work_id
+from chaosctl.play.items import Item
+from chaosctl.play.timeouts import RunningTimeout
 from chaosctl.reports.sequence.words import answer_words, request_words, words_for
 from chaosctl.reports.timeline.facts import Fact, facts_about_clients, facts_about_nodes
 from chaosctl.reports.wording.formatting import span_text
@@ -48,16 +40,11 @@ from chaosctl.runner.workloads.workload import Workload
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
-DOUBT_CHECK = "nothing-in-doubt"
-"""By naming this check, a pattern declares that its participants wait for a decision after their event `prepared`."""
-
-# These times are for a local network. They grow with the timeouts on a slow one.
-USUAL_DOUBT_NS = 100 * NS_PER_MS
-"""Every participant is in doubt for a round trip, so the picture shows only a doubt that lasts longer than this."""
 MAX_FLIGHT_NS = 400 * NS_PER_MS
-"""How far before and after its time a picture looks for the sending and the arrival of messages."""
-SAME_MOMENT_NS = 2 * NS_PER_MS
-"""Nodes that take the same step within this time share a line of the timeline."""
+"""How far before and after its time a picture looks for the sending and the arrival of messages.
+
+On a slow network, it grows with the timeouts.
+"""
 
 OUTAGES_INTERVAL_NS = 250 * NS_PER_MS
 OUTAGES_SLOWDOWN_NS = 25 * NS_PER_S
@@ -65,7 +52,6 @@ OUTAGES_SLOWDOWN_NS = 25 * NS_PER_S
 
 MAX_FLIGHTS = 300
 MAX_CONTENT_BYTES = 500
-MAX_LINES = 60
 
 Row = TypeVar("Row", Operation, EventRow, FaultRow, MessageRow)
 _time_of = attrgetter("time")
@@ -138,18 +124,6 @@ class Picture(msgspec.Struct):
     """A sentence if several nodes believe that they lead, and otherwise empty."""
 
 
-class _KeyStep(NamedTuple):
-    """What one node has done, or several at the same moment."""
-
-    time_ns: int
-    nodes: tuple[str, ...]
-    words: str
-
-    def as_fact(self) -> Fact:
-        who = f"each of {', '.join(self.nodes)}" if len(self.nodes) > 1 else self.nodes[0]
-        return Fact(self.time_ns, f"{who} {self.words}", self.nodes)
-
-
 class Painter:
     """Makes the pictures of one plan. It remembers the events so far, so that the next picture reads only new ones."""
 
@@ -158,40 +132,34 @@ class Painter:
         self._info = info
         self._workload = plan.workload
         self._factor = plan.subject.timeouts.factor
-        self._shows_doubt = DOUBT_CHECK in plan.subject.check_names
-        self._captions = {**info.vocabulary.event_captions, **info.vocabulary.key_events}
-        self._fact_event_names = {
-            info.leader_event,
-            info.stepped_down_event,
-            LEADER_SILENT,
-            LEADER_CONFIRMED,
-            *info.vocabulary.milestones,
-        }
-        self._event_count = self._outages_ns = self._now_ns = 0
+        self._events = FollowedEvents(plan, info)
         self._outage_facts: list[Fact] = []
-        self._events: list[EventRow] = []
-        self._start_over()
+        self._outage_facts_at_ns: int | None = None
 
     def picture(
         self,
         rows: Rows,
         now_ns: int,
         span_ns: int,
-        holdings: Mapping[str, Holding] | None = None,
-        sent_ns: Set[int] = frozenset(),
+        snapshots: Mapping[str, NodeSnapshot] | None = None,
+        player_send_times_ns: Set[int] = frozenset(),
     ) -> Picture:
         """Return the run at `now_ns`, with the availability of the last `span_ns`.
 
-        A node without any data in its `holdings` shows what it has reported, as in the report's table of states.
-        `sent_ns` has the times at which the player has sent operations.
+        A node without any data in its `snapshots` shows what it has reported, as in the report's table of states.
         """
-        self._follow_events(rows, now_ns, min(sent_ns, default=None))
+        if not self._events.can_advance(rows, now_ns):
+            self._events = FollowedEvents(self.plan, self._info)
+            self._outage_facts_at_ns = None
+        self._events.advance(rows, now_ns, min(player_send_times_ns, default=None))
+        timeline = self._events.timeline
+
         # Pretend that the run ends 1 ns from now. Whatever still lasts then has an `end_ns` greater than `now_ns`.
         info = replace(self._info, load_end_ns=now_ns + 1, end_ns=now_ns + 1)
         since_ns = now_ns - span_ns
         # An operation that ended within the span may have begun one timeout earlier.
         operations = rows_between(rows.operations, since_ns - round(info.timeout * NS_PER_S), now_ns)
-        recording = Recording(info, operations, self._fact_events, rows_between(rows.faults, 0, now_ns))
+        recording = Recording(info, operations, timeline.fact_events, rows_between(rows.faults, 0, now_ns))
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
 
         ready_ns = first_served_ns(rows)
@@ -200,14 +168,14 @@ class Painter:
             if fault.end_ns > now_ns:
                 cuts += fault.row.cuts
 
-        facts = [*map(_KeyStep.as_fact, self._key_steps), *facts_about_nodes(recording)]
-        if sent_ns:  # The player's few operations cannot show an outage.
-            facts += self._key_messages(rows_between(rows.messages, min(sent_ns), now_ns))
-            facts += self._own_operations(rows, now_ns, sent_ns)
+        facts = [*timeline.key_steps(), *facts_about_nodes(recording)]
+        if player_send_times_ns:  # The player's few operations cannot show an outage.
+            facts += self._key_messages(rows_between(rows.messages, min(player_send_times_ns), now_ns))
+            facts += self._player_operations(rows, now_ns, player_send_times_ns)
         else:
             facts += self._outages(rows, now_ns)
         return Picture(
-            nodes=list(self._nodes(recording, periods, holdings or {})),
+            nodes=list(self._nodes(recording, periods, snapshots or {}, now_ns)),
             cuts=cuts,
             flights=list(self._flights(rows, now_ns))[:MAX_FLIGHTS],
             outcomes=[outcome for outcome in _outcomes(recording) if outcome.time_ns >= max(since_ns, ready_ns)],
@@ -217,24 +185,26 @@ class Painter:
         )
 
     def _nodes(
-        self, recording: Recording, periods: list[Period], holdings: Mapping[str, Holding]
+        self, recording: Recording, periods: list[Period], snapshots: Mapping[str, NodeSnapshot], now_ns: int
     ) -> Iterator[NodePicture]:
         info = self._info
-        now_ns = self._now_ns
         current = {(period.node, period.kind) for period in periods if period.end_ns > now_ns}
-        doubts_ns = self._update_doubts(now_ns)
+        cells = self._events.cells
+        doubts = self._events.doubts.longest_by_node(now_ns)
+        for name, doubt in doubts.items():
+            cells.show_transaction(name, doubt.gid)
         down = nodes_down_at(recording, now_ns)
         special_roles = [role for role, hosts in info.placement.items() if len(hosts) < len(info.nodes)]
         for name in info.nodes:
-            holding = holdings.get(name, Holding(0, [], []))
+            snapshot = snapshots.get(name, NodeSnapshot(0, [], []))
             node = NodePicture(
                 name=name,
                 roles=[role for role in special_roles if name in info.placement[role]],
                 status="running",
                 is_leader=(name, "leads") in current,
-                doubt=span_text(doubts_ns[name] / NS_PER_S) if name in doubts_ns else "",
-                items=holding.items or self._reported_items(name),
-                timeouts=holding.timeouts,
+                doubt=span_text(doubts[name].waited_ns / NS_PER_S) if name in doubts else "",
+                items=snapshot.items or cells.items_of(name),
+                timeouts=snapshot.timeouts,
             )
             if name in down:
                 node.status = "down"
@@ -249,12 +219,12 @@ class Painter:
         """
         interval_ns = OUTAGES_INTERVAL_NS * (1 + now_ns // OUTAGES_SLOWDOWN_NS)
         now_ns -= now_ns % interval_ns
-        if now_ns != self._outages_ns:
+        if now_ns != self._outage_facts_at_ns:
             info = replace(self._info, load_end_ns=now_ns, end_ns=now_ns)
             recording = Recording(
                 info, rows_between(rows.operations, 0, now_ns), [], rows_between(rows.faults, 0, now_ns)
             )
-            self._outages_ns = now_ns
+            self._outage_facts_at_ns = now_ns
             self._outage_facts = list(facts_about_clients(recording))
         return self._outage_facts
 
@@ -271,135 +241,19 @@ class Painter:
         for (time_ns, sender, words), nodes in receivers.items():
             yield Fact(time_ns, f"{sender} → {', '.join(nodes)}: {words}")
 
-    def _own_operations(self, rows: Rows, now_ns: int, sent_ns: Set[int]) -> Iterator[Fact]:
+    def _player_operations(self, rows: Rows, now_ns: int, player_send_times_ns: Set[int]) -> Iterator[Fact]:
         """Yield a line for each operation that the player has sent, and a line for its answer.
 
         The lines have the kind "recovery", which the page highlights as it does the player's faults.
         """
-        operations = rows_between(rows.operations, min(sent_ns), now_ns)
+        operations = rows_between(rows.operations, min(player_send_times_ns), now_ns)
         for call in calls_of(Recording(self._info, operations)):
-            if call.invoked.time in sent_ns:
+            if call.invoked.time in player_send_times_ns:
                 yield Fact(
                     call.invoked.time, f"you send {call.node}: {typed_words(call, self._workload)}", (), "recovery"
                 )
                 if call.completed:
                     yield Fact(call.ended_ns, f"{call.node}: {exchange_words(call, self._workload)}", (), "recovery")
-
-    # Following the events.
-
-    def _follow_events(self, rows: Rows, now_ns: int, first_sent_ns: int | None) -> None:
-        """Process the events between the last picture and `now_ns`.
-
-        Start from the first event again if the player has rewound, or if a new simulation has changed the past.
-        """
-        count = self._event_count  # After most moves, the new simulation has the same past.
-        has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
-        if not has_same_past or now_ns < self._now_ns:
-            self._start_over()
-
-        end = bisect_right(rows.events, now_ns, key=_time_of)
-        for row in rows.events[self._event_count : end]:
-            if not rows.faults or row.time < rows.faults[0].time:
-                self._usual_events.add(row.event)
-            follows_operation = first_sent_ns is not None and row.time >= first_sent_ns
-            self._follow(row, is_of_interest=follows_operation or row.event not in self._usual_events)
-        self._events = rows.events
-        self._event_count = end
-        self._now_ns = now_ns
-
-    def _start_over(self) -> None:
-        self._event_count = self._now_ns = 0
-        self._outages_ns = -1  # The time for which `_outage_facts` was computed. -1 matches no time.
-        self._usual_events: set[str] = set()  # The names of the events before the first fault.
-        self._fact_events: list[EventRow] = []  # The input of `facts_about_nodes`.
-        self._key_steps: deque[_KeyStep] = deque(maxlen=MAX_LINES)
-        self._of_open_transactions: list[EventRow] = []
-        self._entry_terms: dict[tuple[str, str], object] = {}  # By node and index.
-        self._cells: Cells = Cells(self._info)
-        self._filled_columns: set[str] = set()
-        # The text of each column, by node and transaction. The transaction is "" for cells about the node itself.
-        self._shown: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)
-        self._shown_transaction: dict[str, str] = {}  # By node: the transaction whose cells it shows.
-
-    def _follow(self, row: EventRow, *, is_of_interest: bool) -> None:
-        """Update the node's cells, the timeline and the open transactions with the next event.
-
-        Most events are too frequent for the timeline. `is_of_interest` makes an exception: either the player has begun
-        to send operations, or no event of this type occurred before the first fault.
-        """
-        if row.node not in self._info.nodes:
-            return
-        for change in self._cells.changes_by(row):
-            self._shown[row.node, change.transaction][change.column] = _cell_text(change)
-            if change.value:
-                self._filled_columns.add(change.column)
-            if change.value and change.transaction:
-                self._shown_transaction[row.node] = change.transaction
-
-        if LOG_ENTRY in self._info.vocabulary.event_cells.get(row.event, {}).values():
-            self._follow_entry(row)
-
-        transaction_or_task = work_id(self._info, row.fields)
-        # Key events of a single transaction or task would flood the timeline.
-        is_always_shown = row.event in self._info.vocabulary.key_events and not transaction_or_task
-        if row.role == RUNNER or (row.event in self._fact_event_names and not transaction_or_task):
-            self._fact_events.append(row)
-        elif row.event in self._captions and (is_of_interest or is_always_shown):
-            self._add_key_step(row, words_for(row.event, row.fields, self._captions[row.event]))
-        if transaction_or_task and self._shows_doubt:
-            self._of_open_transactions.append(row)
-
-    def _follow_entry(self, row: EventRow) -> None:
-        """Add a line to the timeline if this event overwrites a log entry with an entry of another term."""
-        index = str(row.fields.get("index"))
-        term = row.fields.get("term")
-        old_term = self._entry_terms.get((row.node, index), term)
-        self._entry_terms[row.node, index] = term
-        if old_term != term:
-            self._add_key_step(row, f"overwrites its entry {index} of term {old_term} with that of term {term}")
-
-    def _add_key_step(self, row: EventRow, words: str) -> None:
-        """Add a line to the timeline, or add the node to a line with the same words at almost the same time."""
-        for position, step in enumerate(self._key_steps):
-            if step.words == words and row.time - step.time_ns < SAME_MOMENT_NS * self._factor:
-                self._key_steps[position] = step._replace(nodes=tuple(sorted({*step.nodes, row.node})))
-                return
-        self._key_steps.append(_KeyStep(row.time, (row.node,), words))
-
-    def _update_doubts(self, now_ns: int) -> dict[str, int]:
-        """Return for how long each node has been in doubt, for the nodes at which that time is unusually long.
-
-        The cells of such a node then show its oldest transaction in doubt. This also forgets the events of all
-        transactions about which no node is in doubt.
-        """
-        prepares = []
-        with suppress(MalformedEventError):  # The checks report it.
-            branches = branches_of(Recording(self._info, events=self._of_open_transactions))
-            prepares = [branch.last_event for branch in branches if branch.is_in_doubt]
-        open_gids = {prepare.gid for prepare in prepares}
-        self._of_open_transactions = [row for row in self._of_open_transactions if row.fields.get("gid") in open_gids]
-
-        doubts_ns = {}
-        for prepare in sorted(prepares, key=_time_of, reverse=True):  # The oldest of each node comes last, and stays.
-            if now_ns - prepare.time > USUAL_DOUBT_NS * self._factor:
-                doubts_ns[prepare.node] = now_ns - prepare.time
-                self._shown_transaction[prepare.node] = transaction_of(prepare.gid)
-        return doubts_ns
-
-    def _reported_items(self, node: str) -> list[Item]:
-        """Return the cells that a node has filled with its events.
-
-        Each transaction has its own cells, but only one transaction is shown: the transaction about which the node is
-        in doubt, or else the last that it worked on.
-        """
-        transaction = self._shown_transaction.get(node)
-        cells = dict(self._shown[node, ""])
-        if transaction:
-            for name, text in self._shown[node, transaction].items():
-                if text:
-                    cells[name] = f"{transaction}: {text}"
-        columns = self._cells.columns_to_show(self._filled_columns)
-        return [plain_item(column, cells[column]) for column in columns if cells.get(column)]
 
     def _flights(self, rows: Rows, now_ns: int) -> Iterator[Flight]:
         """Yield the messages around this time, so that the page can move them until it gets the next picture."""
@@ -491,13 +345,6 @@ def first_served_ns(rows: Rows) -> int:
 
 def rows_between(rows: Sequence[Row], start_ns: int, end_ns: int) -> list[Row]:
     return list(rows[bisect_left(rows, start_ns, key=_time_of) : bisect_right(rows, end_ns, key=_time_of)])
-
-
-def _cell_text(change: CellChange) -> str:
-    if isinstance(change.value, str):
-        return change.value
-    _index, term = change.value["terms"][-1]
-    return f"up to entry {change.value['last']} of term {term}"
 
 
 def _periods(recording: Recording) -> Iterator[Period]:

@@ -11,7 +11,9 @@ import msgspec
 from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.node.challenge import Remedy
 from chaosctl.patterns import load_pattern
-from chaosctl.play.game import Game, MoveTables, options_of
+from chaosctl.play.game import Game, options_of
+from chaosctl.play.game_file import GameFile
+from chaosctl.play.moves import MoveTables
 from chaosctl.runner.plan import Plan
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
@@ -29,25 +31,25 @@ def remedies_of(game: Game) -> dict[str, Remedy]:
     pattern = game.plan.subject.pattern
     if pattern is None or not game.is_simulated:
         return {}
-    if "broken" in game.data["system"]:
+    if "broken" in game.file.document["system"]:
         return {"with the correct protocol": Remedy([])}
     options = msgspec.structs.asdict(options_of(game.plan))
     present = {f"system.options.{name}={value}" for name, value in options.items()}
     return {label: remedy for label, remedy in pattern.remedies.items() if not present.issuperset(remedy.settings)}
 
 
-def with_remedy(game: Game, remedy: Remedy) -> Game:
-    """Return a copy of the game with the remedy's settings applied.
+def with_remedy(game: Game, remedy: Remedy) -> GameFile:
+    """Return a copy of the game's file with the remedy's settings applied.
 
     If the remedy switches to another pattern, only the options that the new pattern knows are kept. If the new pattern
     has only some of the old roles, it runs only on the nodes that had these roles, so that each node keeps its data.
     For example, `outbox` has no transaction manager, so it drops that node of `tcc`.
     """
-    cured = game.copy()
-    system = cured.data["system"]
+    cured = game.file.copy()
+    system = cured.document["system"]
     system.pop("broken", None)
-    apply_overrides(cured.data, remedy.settings)
-    if system["pattern"] != game.data["system"]["pattern"]:
+    apply_overrides(cured.document, remedy.settings)
+    if system["pattern"] != game.file.document["system"]["pattern"]:
         system.pop("roles", None)
         pattern = load_pattern(system["pattern"])
         placement = game.plan.subject.placement
@@ -83,8 +85,8 @@ def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: MoveTables
         return None
 
 
-def plan_of_costs(game: Game) -> Plan:
+def plan_of_costs(file: GameFile) -> Plan:
     """Return a short run under load and without faults, which shows what a system costs on a normal day."""
-    loaded = game.copy()
+    loaded = file.copy()
     loaded.turn_load_on()
     return loaded.plan_until(COSTS_NS, MoveTables([]))

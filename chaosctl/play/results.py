@@ -16,7 +16,7 @@ from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.files.stored_run import StoredExperiment, StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.node.challenge import CardLine, Played
-from chaosctl.play.data import Holdings, tables_in
+from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
@@ -37,7 +37,7 @@ class JudgedGame(NamedTuple):
 
     run: RunResult
     rows: Rows
-    holdings: Holdings
+    snapshot_log: SnapshotLog
     end_ns: int
 
     def summary(self) -> Summary:
@@ -52,7 +52,7 @@ class JudgedGame(NamedTuple):
             why = summary.reasons[0]
         else:
             why = summary.consistency.value
-        final_tables = tables_in(self.holdings.at(sys.maxsize)) if verdict == "fail" else {}
+        final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
         return Forecast(
             now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables
         )
@@ -116,12 +116,12 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     if unserved and len(calls) > MAX_ANSWERS:
         lines.append(CardLine(f"Not served: {len(unserved)} of {len(calls)} operations.", is_harm=True))
     pattern = view.plan.subject.pattern
-    if not (pattern and view.holdings):
+    if not (pattern and view.snapshots):
         return ClientCard(answers, lines)
 
     events = rows_between(view.rows.events, 0, now_ns)
     final_tables = view.forecast.final_tables if view.forecast else {}
-    played = Played(now_ns, options_of(view.plan), calls, events, tables_in(view.holdings), final_tables)
+    played = Played(now_ns, options_of(view.plan), calls, events, tables_in(view.snapshots), final_tables)
     is_met = False
     try:
         with converting_errors():

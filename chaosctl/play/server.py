@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison
-from chaosctl.play.game import MoveRefused, PlayerCommand
+from chaosctl.play.moves import MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter, Picture
 from chaosctl.play.results import ClientCard, client_card
 from chaosctl.play.simulated import SPEEDS
@@ -207,8 +207,8 @@ class GameServer(ThreadingHTTPServer):
             system=printable(experiment.system.text()),
             summary=printable(pattern.summary) if pattern else "",
             speeds=SPEEDS if game.is_simulated else (),
-            steps=list(game.steps),
-            commands=list(game.commands),
+            steps=list(game.menu.steps),
+            commands=list(game.menu.commands),
             challenge=challenge,
             nodes=tuple(game.info.nodes),
             has_leader=game.info.leader_event is not None,
@@ -232,7 +232,7 @@ class GameServer(ThreadingHTTPServer):
                 if self._painter.plan is not view.plan:
                     self._painter = Painter(view.plan, view.info)
                 sent_ns = {move.time_ns for move in game.moves if move.script}
-                picture = self._painter.picture(view.rows, engine.now_ns, self._span_ns, view.holdings, sent_ns)
+                picture = self._painter.picture(view.rows, engine.now_ns, self._span_ns, view.snapshots, sent_ns)
                 card = client_card(view, engine.now_ns)
             active, armed = game.faults_at(engine.moves_until_ns, view.rows.faults)
             faults = [ShownFault(each.name, each.words, each.state, sorted(each.nodes)) for each in active]

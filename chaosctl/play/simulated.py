@@ -17,11 +17,13 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from operator import attrgetter
 from pathlib import Path
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.recorder import Recorder, Rows
-from chaosctl.play.data import Holdings, observed
+from chaosctl.play.data import SnapshotLog, observed
 from chaosctl.play.engine import Engine, Forecast, PlaybackControl, RemedyComparison, ShownRun
-from chaosctl.play.game import Game, Move, MoveRefused, MoveTables, PlayerCommand, opening_ns
+from chaosctl.play.game import Game, opening_ns
+from chaosctl.play.moves import Move, MoveRefused, MoveTables, PlayerCommand
 from chaosctl.play.picture import MAX_FLIGHT_NS
 from chaosctl.play.remedies import plan_of_costs, plan_with_remedy, remedies_of, with_remedy
 from chaosctl.play.results import JudgedGame
@@ -60,7 +62,7 @@ class GameSimulation:
 
     def __init__(self, game: Game, moves: list[Move], start_ns: int, end_ns: int) -> None:
         self.moves = moves
-        self.holdings = Holdings()
+        self.snapshot_log = SnapshotLog()
         self.start_ns = start_ns
         self.end_ns = end_ns
         self.margin_ns = MAX_FLIGHT_NS * game.plan.subject.timeouts.factor
@@ -81,10 +83,23 @@ class GameSimulation:
 
     async def run_load(self, conductor: Conductor) -> None:
         self._conductor = conductor
-        conductor.clock.call_at(self.start_ns, self.holdings.begin)
+        conductor.clock.call_at(self.start_ns, self.snapshot_log.begin)
         with closing(conductor):
             await conductor.start()
             await conductor.run_load_and_faults()
+
+
+class _Side(NamedTuple):
+    """One of the two runs of a comparison."""
+
+    judged: JudgedGame
+    forecast: Forecast
+    column: dict[str, str]
+
+    def view(self, now_ns: int) -> ShownRun:
+        run = self.judged.run
+        snapshots = self.judged.snapshot_log.at(now_ns)
+        return ShownRun(run.plan, run.recording.info, self.judged.rows, snapshots, self.forecast)
 
 
 class Simulated(Engine):
@@ -100,7 +115,7 @@ class Simulated(Engine):
         """The simulation that the page shows, and the one that began last. Both start as an empty placeholder."""
         self._wanted_remedy = ""
         """The label of the remedy whose comparison the player waits for, or "" if there is none."""
-        self._sides: list[tuple[JudgedGame, Forecast]] = []
+        self._sides: list[_Side] = []
         """The two runs of the comparison: as played, and with the remedy."""
         self._status = RunStatus()
         """The status of the simulation that the main thread runs now. A move interrupts it."""
@@ -118,9 +133,30 @@ class Simulated(Engine):
     def view(self) -> ShownRun:
         if self.comparison:
             as_played, cured = self._sides
-            side, forecast = cured if self.comparison.shows_remedy else as_played
-            return ShownRun(side.run.plan, side.run.recording.info, side.rows, side.holdings.at(self.now_ns), forecast)
-        return super().view()._replace(holdings=self._shown.holdings.at(self.now_ns))
+            side = cured if self.comparison.shows_remedy else as_played
+            return side.view(self.now_ns)
+        return super().view()._replace(snapshots=self._shown.snapshot_log.at(self.now_ns))
+
+    # How the threads agree on which simulation is wanted.
+
+    def _is_wanted(self, moves: list[Move]) -> bool:
+        return moves is self.game.moves and not self.is_over
+
+    def _try_to_begin(self, moves: list[Move], status: RunStatus) -> bool:
+        """Let the next move interrupt the simulation with this status, and return whether it is still wanted."""
+        # In the other order, a move between these two lines would interrupt the old status, and the new simulation
+        # would run on with outdated moves.
+        self._status = status
+        return self._is_wanted(moves)
+
+    def _saw_new_moves(self) -> None:
+        self.forecast = None
+        self.remedies = []
+        self._status.interrupted = True
+
+    def end(self) -> None:
+        super().end()
+        self._status.interrupted = True
 
     # The main thread.
 
@@ -163,10 +199,9 @@ class Simulated(Engine):
         duration_ns = end_ns + simulation.margin_ns
         tables = self.game.tables(moves, self.rows.faults)
         self._newest = simulation
-        self._status = status
         with self._saving_at_errors(duration_ns, tables):
-            if self._is_wanted(moves):
-                plan = observed(self.game.plan_until(duration_ns, tables), simulation.holdings)
+            if self._try_to_begin(moves, status):
+                plan = observed(self.game.file.plan_until(duration_ns, tables), simulation.snapshot_log)
                 host_simulation_in_memory(simulation.run_load, plan, simulation.recorder, status)
         if not (status.complete or status.interrupted) and self._is_wanted(moves):
             # The simulation has stopped at a limit, for example in a busy loop, so the game must end there. The report
@@ -179,7 +214,7 @@ class Simulated(Engine):
             return
         end_ns, tables = self._ending_at(moves, now_ns, self._newest.recorder.rows())
         with self._saving_at_errors(end_ns, tables):
-            judged = self._judge(self.game.plan_until(end_ns, tables), moves)
+            judged = self._judge(self.game.file.plan_until(end_ns, tables), moves)
         if judged is None:
             return
         forecast = judged.forecast(now_ns)
@@ -198,24 +233,23 @@ class Simulated(Engine):
             return
 
         start_ns = min(now_ns, moves[0].time_ns - 1)  # The player can watch from just before the first move.
-        played_plan = self.game.plan_until(end_ns, tables)
-        designs = [(self.game, played_plan), (with_remedy(self.game, remedy), cured_plan)]
-        sides, columns = [], []
-        for game, plan in designs:
+        played_plan = self.game.file.plan_until(end_ns, tables)
+        designs = [(self.game.file, played_plan), (with_remedy(self.game, remedy), cured_plan)]
+        sides = []
+        for file, plan in designs:
             with self._saving_at_errors(end_ns, tables):
                 judged = self._judge(plan, moves, watch_from_ns=start_ns)
-                without_faults = self._judge(plan_of_costs(game), moves)
+                without_faults = self._judge(plan_of_costs(file), moves)
             if judged is None or without_faults is None:
                 return
-            sides.append((judged, judged.forecast(now_ns)))
-            columns.append(judged.column(without_faults.run))
+            sides.append(_Side(judged, judged.forecast(now_ns), judged.column(without_faults.run)))
 
-        played, cured = columns
-        rows = [(name, played[name], cured[name]) for name in played]
+        played, cured = sides
+        rows = [(name, played.column[name], cured.column[name]) for name in played.column]
         change = f"set {' and '.join(remedy.settings)}" if remedy.settings else "remove system.broken"
         self._sides = sides
         self.comparison = RemedyComparison(
-            label, rows, printable(f"In a file, {change}."), start_ns, end_ns - 1, now_ns
+            label, rows, printable(f"In a file, {change}."), start_ns=start_ns, end_ns=end_ns - 1, left_at_ns=now_ns
         )
 
     def _judge(self, plan: Plan, moves: list[Move], watch_from_ns: int | None = None) -> JudgedGame | None:
@@ -224,22 +258,21 @@ class Simulated(Engine):
         The data of the nodes is recorded from `watch_from_ns` on. Without that time, only their final data is recorded.
         """
         recorder = Recorder.in_memory()
-        holdings = Holdings()
-        status = self._status = RunStatus()
+        snapshot_log = SnapshotLog()
+        status = RunStatus()
 
         async def watch_and_conduct(conductor: Conductor) -> None:
             if watch_from_ns is not None:
-                conductor.clock.call_at(watch_from_ns, holdings.begin)
+                conductor.clock.call_at(watch_from_ns, snapshot_log.begin)
             await conduct(conductor)
-            holdings.begin()  # Records what each node holds now, which is its final data.
-            holdings.is_watching = False  # The nodes are about to be stopped.
+            snapshot_log.finish()  # The nodes are about to be stopped.
 
-        if self._is_wanted(moves):
-            host_simulation_in_memory(watch_and_conduct, observed(plan, holdings), recorder, status)
+        if self._try_to_begin(moves, status):
+            host_simulation_in_memory(watch_and_conduct, observed(plan, snapshot_log), recorder, status)
         if not self._is_wanted(moves):
             return None
         run = conclude(plan, None, recorder, status)
-        return JudgedGame(run, recorder.rows(), holdings, to_ns(plan.experiment.duration))
+        return JudgedGame(run, recorder.rows(), snapshot_log, to_ns(plan.experiment.duration))
 
     @contextmanager
     def _saving_at_errors(self, end_ns: int, tables: MoveTables) -> Iterator[None]:
@@ -247,16 +280,8 @@ class Simulated(Engine):
             with converting_errors():
                 yield
         except ChaosctlError as error:
-            self.game.save(end_ns, tables)
-            raise RunError(f"{error}\nthe game that has led to this is in {self.game.file}") from error
-
-    def _is_wanted(self, moves: list[Move]) -> bool:
-        """Return whether the game goes on, and still has these moves.
-
-        Before a simulation, set `_status` first and call this afterwards. In the other order, a move between the two
-        would interrupt the old status, and the new simulation would run on with outdated moves.
-        """
-        return moves is self.game.moves and not self.is_over
+            self.game.file.save(end_ns, tables)
+            raise RunError(f"{error}\nthe game that has led to this is in {self.game.file.path}") from error
 
     def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, MoveTables]:
         """Return the `duration` and the tables of the file that is saved if the player finishes at `now_ns`."""
@@ -264,15 +289,11 @@ class Simulated(Engine):
 
     def finish(self) -> Path:
         self._close_comparison()
-        self.game.save(*self._ending_at(self.game.moves, self.now_ns, self.rows))
-        plan = load_plan(self.game.file, seed=None, overrides=[], simulate=True)
+        self.game.file.save(*self._ending_at(self.game.moves, self.now_ns, self.rows))
+        plan = load_plan(self.game.file.path, seed=None, overrides=[], simulate=True)
         folder = run_in_simulation(plan, self.results).folder
         assert folder, "a run with a folder for results has one"
         return folder
-
-    def end(self) -> None:
-        super().end()
-        self._status.interrupted = True
 
     # The server's threads.
 
@@ -305,8 +326,10 @@ class Simulated(Engine):
             case "step" if not self.waits_for:
                 self.is_paused = True
                 self._go_to(self._next_row_ns())
-            case "rewind" | "stop":
-                self.is_paused = self.is_paused or control.action == "stop"
+            case "rewind":
+                self._seek(control.value * NS_PER_S)
+            case "stop":
+                self.is_paused = True
                 self._seek(control.value * NS_PER_S)
             case "cure":
                 self._show_side(control.name)
@@ -348,11 +371,6 @@ class Simulated(Engine):
             self.is_paused = True
             self.now_ns = self.comparison.left_at_ns
             self.comparison = None
-
-    def _saw_new_moves(self) -> None:
-        self.forecast = None
-        self.remedies = []
-        self._status.interrupted = True
 
     def _seek(self, time_ns: float) -> None:
         """Jump to a time. A game can only go back. A comparison is fully simulated, so it can also go forward."""

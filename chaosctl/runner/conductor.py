@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.verdict.decide import end_state_checks, run_check
+from chaosctl.analysis.verdict.checking import end_state_checks, run_check
 from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.cluster.commands import Commands
 from chaosctl.runner.cluster.listener import NodeListener

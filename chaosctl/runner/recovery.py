@@ -29,10 +29,11 @@ from chaosctl.analysis.history.event_types.runner import (
     UnservedOperation,
 )
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.health import MIN_ANSWERS, Health, Route
+from chaosctl.runner.health import MIN_ANSWERS, Health
 from chaosctl.runner.prober import PARALLEL_PROBES, Prober, backoff
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.routes import Route
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.text import abbreviate
@@ -243,7 +244,7 @@ class Recovery:
 
         def failing_reads() -> list[Route]:
             reads = (route for route in self.health.unproven_routes() if route.kind in self.workload.idempotent)
-            return [route for route in reads if self.health.routes[route].failure]
+            return [route for route in reads if self.health.routes[route].unanswered]
 
         return await self._after_load.probe_routes(failing_reads, timeout_ns, may_write=False)
 

@@ -1,8 +1,5 @@
 """`run --baseline`: run an experiment as it is now with the seeds of its baseline, and decide what has got worse.
 
-The code, `[system]` and `[expect]` may have changed. All other keys are the *conditions* of the runs, such as faults,
-network and workload. Under other conditions the numbers say nothing about the system, so the result is unknown.
-
 The *screening* runs only 5 of the 20 seeds, which is enough when nothing has changed. Otherwise the other 15 run too.
 
 Equal seeds do not guarantee equal runs: code that draws one more random number shifts all later draws. So a difference
@@ -22,34 +19,26 @@ them: in `highlight`, in a threshold, or as the price of its pattern.
 import math
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
-from itertools import zip_longest
 from statistics import median
-from typing import Any
+from typing import NamedTuple, Self
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison
 from chaosctl.analysis.metrics import HARM, INTERNAL_WORK, METRICS
 from chaosctl.analysis.metrics import load as load_metric
+from chaosctl.analysis.metrics.metric import Metric
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml.dump import as_written
-from chaosctl.experiment.toml.positions import KeyPath, path_text
-from chaosctl.experiment.values import TomlTable, duration_text, toml_text
-from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.plan import make_plan
 from chaosctl.search.baseline import SEEDS, Baseline, SeedVerdict, from_results, simulate_seeds
+from chaosctl.search.baseline_edits import edits_between
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedJob, SeedResult, plan_of
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.support.text import as_clause, plural
 
 SCREENING_SEEDS = range(5)
-
-IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
-"""Keys of an experiment that do not affect a baseline's runs."""
-
-COMPARABLE_KEYS = ("system", "expect")
-"""The tables that the user may edit, and still compare the result with the baseline."""
 
 DEFAULT_TOLERANCE = 0.05
 """How much worse a median may get, as a fraction of its value in the baseline.
@@ -70,7 +59,7 @@ def compare_with(before: Baseline, experiment: Experiment, file: str, workers: i
     saved_plan = plan_of(SeedJob(before.experiment, seed=0))
     experiment.code.activate()
     plan = make_plan(experiment, seed=0)
-    edits = list(_edits(saved_plan, plan))
+    edits = list(edits_between(saved_plan, plan))
     comparison = BaselineComparison(experiment=experiment.name, file=file, worse=0, changes=[], edits=edits)
     comparison.is_closed_loop = experiment.is_closed_loop
     if not all(edit.is_comparable for edit in edits):
@@ -108,54 +97,6 @@ def measure_changes(
     return find_changes(before, from_results("", results), tolerance, named)
 
 
-# What the user has edited.
-
-
-def _edits(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
-    """Yield each key whose value has changed since the baseline, and say whether the runs can still be compared.
-
-    They can be compared if the key is in `COMPARABLE_KEYS`. They can also be compared if only a default has changed,
-    because that is a consequence of the new system: longer timeouts bring a longer grace period. The exceptions are the
-    kind and the rate of the workload. Even if only their defaults have changed, clients send other operations.
-    """
-    written = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
-    chosen = written | {("workload", "kind"), ("workload", "rate")}
-    for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
-        table = path[0]
-        is_name_of_fault = table == "faults" and path[2:] == ("name",)
-        if table in IGNORED_KEYS or is_name_of_fault:
-            continue
-        yield BaselineEdit(
-            key=path_text(path) if path in written else f"the default of {path_text(path)}",
-            before="" if old is None else toml_text(old),
-            now="" if new is None else toml_text(new),
-            is_comparable=table in COMPARABLE_KEYS or path not in chosen,
-        )
-
-
-def _with_defaults(plan: Plan) -> TomlTable:
-    """Return the experiment as TOML data, with its nodes and the defaults that depend on its system."""
-    clients = plan.experiment.workload.client_count(len(plan.subject.serving_nodes))
-    data = as_written(plan.experiment)
-    data["system"]["nodes"] = plan.experiment.system.nodes
-    data.setdefault("workload", {}).update(kind=plan.subject.workload_kind, clients=clients, rate=plan.experiment.rate)
-    return data | {"grace": duration_text(round(plan.grace_s, 9))}
-
-
-def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Any, Any]]:
-    """Yield the path and both values of each key that differs between two TOML values. None is a missing key."""
-    if isinstance(before, dict | None) and isinstance(now, dict | None):
-        old, new = before or {}, now or {}
-        for key in dict.fromkeys([*old, *new]):
-            yield from _changed_values(old.get(key), new.get(key), (*path, key))
-    # An empty list and a missing key differ in no entry, so the last branch compares them as a whole.
-    elif isinstance(before, list | None) and isinstance(now, list | None) and (before or now):
-        for number, (old, new) in enumerate(zip_longest(before or [], now or [])):
-            yield from _changed_values(old, new, (*path, number))
-    elif before != now:
-        yield path, before, now
-
-
 # Which differences are regressions.
 
 
@@ -170,12 +111,16 @@ def find_changes(
         tolerance = DEFAULT_TOLERANCE
     names = dict.fromkeys([*before.metrics, *now.metrics])
     metric_alpha = ALPHA / max(1, len(names))  # Bonferroni: among dozens of metrics, some differ by chance.
-    metric_changes = [_metric_change(name, before, now, tolerance, metric_alpha) for name in names]
-    for change in filter(None, metric_changes):
+    changes = list(_verdict_changes(before, now))
+    for name in names:
+        old = _MetricSample.of(before, name, len(now.seeds))
+        new = _MetricSample.of(now, name, len(now.seeds))
+        if (old.by_seed, old.lower_bound_seeds) == (new.by_seed, new.lower_bound_seeds):
+            continue
+        change = _metric_change(name, old, new, tolerance, metric_alpha)
         if change.is_worse and change.what in INTERNAL_WORK and change.what not in named:
-            change.is_worse = False
-            change.is_internal = True
-    changes = [*_verdict_changes(before, now), *filter(None, metric_changes)]
+            change = replace(change, is_worse=False, is_internal=True)
+        changes.append(change)
     return sorted(changes, key=lambda change: (not change.is_worse, _importance(change), -_relative_size(change)))
 
 
@@ -208,73 +153,58 @@ def _is_verdict_worse(old: SeedVerdict, new: SeedVerdict, *, is_trend_significan
     return bool(newly_failed_checks) or new.verdict == RUN_ERROR_VERDICT or (old.as_expected and is_trend_significant)
 
 
-def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> BaselineChange | None:
-    """Return how a metric changed, or None if every seed has the same value as before.
+class _MetricSample(NamedTuple):
+    """One metric over the seeds of one baseline."""
 
-    This tests the three ways to get worse from the module's docstring: first lost values, then the medians, and last
-    the lower bounds.
-    """
-    metric, phase, slices = MetricKey.parse(name)
-    old = before.sample(name, len(now.seeds))
-    new = now.sample(name, len(now.seeds))
-    old_bounds = before.seeds_with_lower_bound(name, old)
-    new_bounds = now.seeds_with_lower_bound(name, new)
-    if (old, old_bounds) == (new, new_bounds):
-        return None
+    by_seed: Sample
+    lower_bound_seeds: set[int]
+    """The seeds whose true value may be higher."""
+    upper_bound: float
+    """How high the median may be, for a time that is known only roughly. Otherwise 0."""
+
+    @classmethod
+    def of(cls, baseline: Baseline, name: str, seed_count: int) -> Self:
+        values = baseline.sample(name, seed_count)
+        return cls(values, baseline.seeds_with_lower_bound(name, values), baseline.upper_bounds.get(name, 0))
+
+    @property
+    def median(self) -> float:
+        return median(self.by_seed.values())
+
+
+def _metric_change(name: str, old: _MetricSample, new: _MetricSample, tolerance: float, alpha: float) -> BaselineChange:
+    """Return how a metric changed. It may be worse by lost values, by its median, or by its lower bounds."""
+    what, phase, slices = MetricKey.parse(name)
+    metric = load_metric(what)
     change = BaselineChange(
-        what=metric,
+        what=what,
         side=slices[0] if slices else "",
         phase=phase,
         is_worse=False,
         seed=0,
-        before=median(old.values()) if old else None,
-        now=median(new.values()) if new else None,
-        unit=load_metric(metric).unit,
-        upper_bounds=(before.upper_bounds.get(name, 0), now.upper_bounds.get(name, 0)),
-        lost_seeds=max(0, len(old) - len(new)),
+        before=old.median if old.by_seed else None,
+        now=new.median if new.by_seed else None,
+        unit=metric.unit,
+        upper_bounds=(old.upper_bound, new.upper_bound),
+        lost_seeds=max(0, len(old.by_seed) - len(new.by_seed)),
     )
-    if not old:
-        return replace(change, seed=min(new), why="had no value before")
+    if not old.by_seed:
+        return replace(change, seed=min(new.by_seed), why="had no value before")
+    if len(old.by_seed.keys() - new.by_seed.keys()) > len(old.by_seed) / 2:
+        return _judge_lost_values(change, old.by_seed, new.by_seed, alpha)
 
-    if len(old.keys() - new.keys()) > len(old) / 2:
-        return _judge_lost_values(change, old, new, alpha)
+    seed = _worst_seed(metric, old.by_seed, new.by_seed)
+    change = replace(change, seed=seed, seed_before=old.by_seed[seed], seed_now=new.by_seed[seed])
+    if _exceeds_tolerance(metric, old, new, tolerance):
+        if not _is_significantly_worse(metric, old, new, alpha):
+            # It may be chance. The report shows how much the baseline's own seeds differ from each other.
+            change = replace(change, spread=(min(old.by_seed.values()), max(old.by_seed.values())))
+        elif not _old_lower_bounds_explain(metric, old, new, tolerance, alpha):
+            return replace(change, is_worse=True)
 
-    change = _judge_medians(change, old, new, tolerance, alpha)
-    if change.is_worse and load_metric(metric).better == "lower":
-        # An outage that now ends after 2 s is no worse than an outage that had lasted "at least 1 s". So where an old
-        # lower bound has become an exact value, we raise the old value to the new one, and judge again.
-        ended = (old_bounds - new_bounds) & new.keys()
-        old_at_most = {seed: max(value, new[seed]) if seed in ended else value for seed, value in old.items()}
-        is_still_worse = _judge_medians(replace(change, is_worse=False), old_at_most, new, tolerance, alpha).is_worse
-        change = replace(change, is_worse=is_still_worse)
-    # If higher is better, the true value behind a lower bound can only be better still.
-    if change.is_worse or load_metric(metric).better == "higher":
+    if metric.better == "higher":  # The true value behind a lower bound can then only be better still.
         return change
-    return _judge_lower_bounds(change, old_bounds, new_bounds, alpha)
-
-
-def _judge_medians(change: BaselineChange, old: Sample, new: Sample, tolerance: float, alpha: float) -> BaselineChange:
-    """Add the worst seed to a change, and mark it as worse if it exceeds the tolerance and is significant."""
-    sign = -1 if load_metric(change.what).better == "higher" else 1  # Makes a positive difference mean worse.
-    worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
-    worst_seed = max(worse_by, key=worse_by.__getitem__)
-    change = replace(change, seed=worst_seed, seed_before=old[worst_seed], seed_now=new[worst_seed])
-
-    old_median, new_median = median(old.values()), median(new.values())
-    is_share_of_successes = change.unit == "share" and sign < 0
-    scale = 1 - old_median if is_share_of_successes else abs(old_median)  # See DEFAULT_TOLERANCE.
-    is_tolerated = sign * (new_median - old_median) <= tolerance * scale + EPSILON
-    old_upper_bound, _ = change.upper_bounds
-    # If the baseline knows only that an outage took 1 to 3 s, then 2 s is no worse. An exact metric has the bound 0.
-    is_within_old_bounds = 0 < new_median <= old_upper_bound
-    if is_tolerated or is_within_old_bounds:
-        return change
-
-    higher, lower = (new, old) if sign > 0 else (old, new)
-    if not is_significantly_higher(higher, lower, alpha):
-        # It may be chance. The report shows how much the baseline's own seeds differ from each other.
-        return replace(change, spread=(min(old.values()), max(old.values())))
-    return replace(change, is_worse=True)
+    return _judge_lower_bounds(change, old.lower_bound_seeds, new.lower_bound_seeds, alpha)
 
 
 def _judge_lost_values(change: BaselineChange, old: Sample, new: Sample, alpha: float) -> BaselineChange:
@@ -284,6 +214,49 @@ def _judge_lost_values(change: BaselineChange, old: Sample, new: Sample, alpha: 
     why = f"{len(lost_seeds)} of {len(old)} seeds no longer have a value"
     is_worse = _are_more_worse(len(lost_seeds), len(gained_seeds), alpha)
     return replace(change, seed=min(lost_seeds), why=why, is_worse=is_worse)
+
+
+def _worse_by(metric: Metric, old: float, new: float) -> float:
+    return old - new if metric.better == "higher" else new - old
+
+
+def _worst_seed(metric: Metric, old: Sample, new: Sample) -> int:
+    shared_seeds = [seed for seed in old if seed in new]
+    return max(shared_seeds, key=lambda seed: _worse_by(metric, old[seed], new[seed]))
+
+
+def _exceeds_tolerance(metric: Metric, old: _MetricSample, new: _MetricSample, tolerance: float) -> bool:
+    if 0 < new.median <= old.upper_bound:  # If we know only that an outage took 1 to 3 s, then 2 s is no worse.
+        return False
+    is_share_of_successes = metric.unit == "share" and metric.better == "higher"
+    scale = 1 - old.median if is_share_of_successes else abs(old.median)  # See DEFAULT_TOLERANCE.
+    is_tolerated = _worse_by(metric, old.median, new.median) <= tolerance * scale + EPSILON
+    return not is_tolerated
+
+
+def _is_significantly_worse(metric: Metric, old: _MetricSample, new: _MetricSample, alpha: float) -> bool:
+    higher, lower = (old, new) if metric.better == "higher" else (new, old)
+    return is_significantly_higher(higher.by_seed, lower.by_seed, alpha)
+
+
+def _old_lower_bounds_explain(
+    metric: Metric, old: _MetricSample, new: _MetricSample, tolerance: float, alpha: float
+) -> bool:
+    """Return whether the median looks worse only because lower bounds have become exact values.
+
+    An outage that now ends after 2 s is no worse than an outage that had lasted "at least 1 s". So we raise such old
+    values to the new ones, and compare again.
+    """
+    if metric.better != "lower":
+        return False
+    now_exact = (old.lower_bound_seeds - new.lower_bound_seeds) & new.by_seed.keys()
+    values = dict(old.by_seed)
+    for seed in now_exact:
+        values[seed] = max(values[seed], new.by_seed[seed])
+    raised = old._replace(by_seed=values)
+    return not (
+        _exceeds_tolerance(metric, raised, new, tolerance) and _is_significantly_worse(metric, raised, new, alpha)
+    )
 
 
 def _judge_lower_bounds(change: BaselineChange, old: set[int], new: set[int], alpha: float) -> BaselineChange:

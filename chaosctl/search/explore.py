@@ -26,7 +26,8 @@ from chaosctl.runner.result import RunResult
 from chaosctl.search.schedules import is_tolerated, operator_commands, single_faults
 from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
 from chaosctl.search.swarm import has_storms
-from chaosctl.search.sweep import Sweep, SweepOptions, SweepRunner
+from chaosctl.search.sweep import Sweep, SweepOptions
+from chaosctl.search.sweep.runner import SweepRunner
 from chaosctl.support.errors import BadInput
 
 DEFAULT_TIME_S = 60.0
@@ -78,7 +79,9 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     has_swarm = has_storms(experiment) or experiment.swarm or experiment.faults != operator_commands(experiment)
     seconds = DEFAULT_TIME_S if options.seconds is None and options.seeds is None else options.seconds
     count = options.seeds if has_swarm or not is_simulated else 0
-    state = Sweep(experiment, SweepOptions(options.first_seed or 0, count, seconds, until_fail=True, swarm=True))
+    state = Sweep(
+        experiment, SweepOptions(options.first_seed or 0, count, seconds, until_fail=True, is_exploration=True)
+    )
     if count == 0:
         state.notes.append("Not tried: random faults. With a script, chaosctl varies only the faults of the file.")
     if not is_simulated:

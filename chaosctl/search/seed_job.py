@@ -11,6 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import lru_cache
 from pathlib import Path
 from statistics import median
@@ -50,7 +51,7 @@ class SeedJob:
     swarm: bool = False
     """Whether the seed draws its own faults, and values from `[swarm]`: see `swarm/`."""
     fixed_keys: tuple[str, ...] = ()
-    """The keys that the user has set, and for which a swarm must not pick values of its own. See `draw_experiment`."""
+    """The keys that the user has set, and for which a swarm must not pick values of its own. See `fixed_keys_of`."""
     schedule: Schedule | None = None
     """Faults at exact places, such as one dropped message, which replace the experiment's faults (`schedules.py`).
 
@@ -61,6 +62,17 @@ class SeedJob:
     def has_chosen_faults(self) -> bool:
         """Whether chaosctl has chosen the faults of this run, as it does in `explore`."""
         return self.swarm or self.schedule is not None
+
+
+class RunKind(Enum):
+    """Where the faults of a run come from."""
+
+    SEED = auto()
+    """They are the experiment's own, or the seed has drawn them."""
+    NO_FAULT = auto()
+    """The first run of `explore`, which shows where a single fault can be placed."""
+    SINGLE_FAULT = auto()
+    """One fault at the exact place that the run's `schedule` names."""
 
 
 class SeedResult(msgspec.Struct, kw_only=True):
@@ -100,6 +112,12 @@ class SeedResult(msgspec.Struct, kw_only=True):
     """In the search of a service, what the run has tried, such as "the default plan"."""
     details: list[str] = []
     """In the search of a service, the sentences that follow `why`."""
+
+    @property
+    def kind(self) -> RunKind:
+        if self.schedule is None:
+            return RunKind.SEED
+        return RunKind.SINGLE_FAULT if self.schedule else RunKind.NO_FAULT
 
     @classmethod
     def of_run(cls, seed: int, run: RunResult) -> Self:

@@ -20,7 +20,7 @@ Workloads, the schedule of faults, checks and reports are those of the core. A r
     requests/     sends the user's own requests, and watches their effects
 
 `backends/` stands apart: it puts a real database or broker below a built-in pattern. `series.py` makes the many runs of
-`chaosctl explore`, and `crash_points.py` chooses the steps of a program's file handling at which those crash it.
+`chaosctl explore`, and `crash_points/` chooses the steps of a program's file handling at which those crash it.
 
 Start reading at `deployment/subject.py`. The core finds that class and `ServicesScope` in `SUBJECTS`, and imports
 nothing from here. The keys of the TOML file are in `experiment/model.py` of this package.

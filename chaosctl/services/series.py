@@ -1,15 +1,17 @@
 """How `explore` searches a service: first the default plan, then its crash points, and drawn steps if there is time.
 
-The *default plan* is chaosctl's fixed sequence of faults. *Crash points* are the moments in a program's file handling
-at which a trial crashes it. *Drawn steps* are faults that are chosen at random, and a *drawn run* consists of such
-steps. A *step* is a fault, or a few that belong together, with the recovery after it. The first run for the crash
-points is a *survey*, which only sees which points there are. In each later one, every step is a *trial* of one point.
+With `--time 10m`, it may make these runs, and stops at the first one that fails:
+
+    1         the default plan    chaosctl's fixed sequence of faults
+    2         crash points        a survey, which only sees what the program does to its files
+    3 to 9    crash points        trials, each of which crashes a node just before or after such a call
+    10 on     drawn steps         faults that are chosen at random, each with a recovery after it
 
 One long run would find less than this *series* of short runs. Checks judge a run only at its end, and each fault adds
 indeterminate operations, which can explain away a wrong answer. So each run starts on a fresh cluster.
 
 For each later run, we load the user's file again with other faults, because defaults such as the checks depend on the
-faults. The steps come from `crash_points.py` or `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides
+faults. The steps come from `crash_points/` or `experiment/drawn_steps.py`. A `Sweep` counts the verdicts, and decides
 the exit code.
 """
 
@@ -34,7 +36,7 @@ from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.file_points import describe_point
 from chaosctl.node.seeds import random_stream
-from chaosctl.reports.details.aftermath import blamed_faults
+from chaosctl.reports.details.harms import blamed_faults
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.timeline.steps import ineffective_faults
@@ -44,15 +46,16 @@ from chaosctl.runner.result import RunResult
 from chaosctl.search.explore import Display, ExploreOptions
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
-from chaosctl.services.crash_points import PlannedCrash, PointSearch, faults_of
+from chaosctl.services.crash_points.chain import CrashChain, faults_of
+from chaosctl.services.crash_points.search import PointSearch
 from chaosctl.services.deployment.steps import CRASH_POINTS, TIME_IS_USED
 from chaosctl.services.experiment.default_plan import DefaultPlan, default_plan
 from chaosctl.services.experiment.defaults import tests_election
 from chaosctl.services.experiment.drawn_steps import draw_steps
-from chaosctl.services.experiment.left_out import why_no_crash_points
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.experiment.timetable import GAP_S
+from chaosctl.services.experiment.watched_files import why_no_crash_points
 from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S
@@ -85,164 +88,73 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
     if not _has_default_plan(experiment):
         plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
 
-    state = Sweep(experiment, SweepOptions(plan.seed, count=None, swarm=True), is_series=True)
-    points = PointSearch(
+    sweep = Sweep(experiment, SweepOptions(plan.seed, count=None, is_exploration=True), is_series=True)
+    search = PointSearch(
         experiment, random_stream(plan.seed, "points"), is_thorough=bool(options.seconds), max_trials=options.limit
     )
-    series = _Series(plan, state, display, points, options.seconds or math.inf)
+    runs = _Runs(plan, sweep, display)
+    points = _PointRuns(runs, search)
     default_drawn_count = math.inf if options.seconds else 0
-    with state.until_interrupted():
-        series.run(options.seeds or default_drawn_count)
-    state.notes += series.notes()
-    return state
+    drawn = _DrawnRuns(runs, max_count=options.seeds or default_drawn_count)
+    with sweep.until_interrupted():
+        if drawn.has_next():  # Load a drawn run now, so that the user need not wait for the first run to see an error.
+            drawn_plan(plan, plan.seed, RUN_S)
+        first = runs.run_to_verdict(plan, DEFAULT_PLAN)
+        runs.save_reproduction(first)
+        sweep.notes += untested_notes(first.recording, tried_elsewhere=[CRASH_POINTS])
+        points.check_if_possible()
+        _share_time(options.seconds or math.inf, runs, points, drawn)
+
+    sweep.notes += [*points.notes(), *drawn.notes()]
+    if dropped := {each.metric for each in experiment.expect.thresholds if not _holds_under_any_faults(each)}:
+        metrics = ", ".join(sorted(dropped))
+        sweep.notes.append(f"The thresholds on {metrics} apply only to the faults that `chaosctl run` has.")
+    return sweep
+
+
+def _share_time(time_s: float, runs: "_Runs", points: "_PointRuns", drawn: "_DrawnRuns") -> None:
+    """Make the runs after the default plan, until the series has taken `time_s`, a run fails, or none is left.
+
+    Each kind of run gets half of the time. Crash points come first, because their search has an end.
+    """
+    share_s = (time_s - runs.sweep.wall_s) / 2
+    while not runs.sweep.has_failed:
+        left_s = time_s - runs.sweep.wall_s - runs.overhead_s
+        left_for_points_s = share_s - runs.spent_s[CRASHES_AT_POINTS]
+        has_points = points.has_next()
+        if left_s < MIN_RUN_S:
+            return
+        if has_points and not drawn.has_next():  # Nothing else needs the other half.
+            points.run_next(left_s)
+        elif has_points and left_for_points_s > 0:
+            points.run_next(min(left_s, left_for_points_s))
+        elif drawn.has_next():
+            drawn.run_next(min(RUN_S, left_s) // 1)  # In whole seconds.
+        else:
+            return
+        runs.remove_older_passes()
 
 
 @dataclass
-class _Series:
-    """Makes the runs, and adds them to `state`."""
+class _Runs:
+    """Makes runs of any kind, times them, and adds them to `sweep`."""
 
     first_plan: Plan
-    state: Sweep
+    """The plan of the first run, from which the later ones are derived."""
+    sweep: Sweep
     display: Display
-    points: PointSearch
-    time_s: float
-    _why_no_points: str = ""
-    """Why this service or this machine allows no crash points, if so."""
-    _has_surveyed: bool = False
-    _left_out: set[str] = field(default_factory=set)
-    """The names and kinds of fault that a drawn run has left out."""
-    _tried: set[str] = field(default_factory=set)
-    """The names and kinds of fault that have had an effect in a drawn run."""
-    _overhead_s: float = 0.0
+    overhead_s: float = 0.0
     """What the last run took besides the time for its steps: to start, to finish its last step, and to be judged."""
-    _spent_s: defaultdict[str, float] = field(default_factory=lambda: defaultdict(float))
+    spent_s: defaultdict[str, float] = field(default_factory=lambda: defaultdict(float))
     """The time that each kind of run has taken so far."""
 
-    def run(self, drawn_count: float) -> None:
-        """Run the default plan to its end, and then the crash points and up to `drawn_count` drawn runs.
-
-        Stop early if the time is used up, or if a run fails.
-        """
-        if drawn_count:  # Load a drawn run now, so that the user need not wait for the first run to see an error.
-            drawn_plan(self.first_plan, self.first_plan.seed, RUN_S)
-        first = self._run_to_verdict(self.first_plan, DEFAULT_PLAN)
-        self._save_reproduction(first)
-        self.state.notes += untested_notes(first.recording, tried_elsewhere=[CRASH_POINTS])
-
-        self._why_no_points = why_no_crash_points(self.points.experiment)
-        if not self._why_no_points and not can_filter():
-            self._why_no_points = NEEDS_SECCOMP
-
-        # Crash points come first, because their search has an end. Each kind of run gets half of the time.
-        share_s = (self.time_s - self.state.wall_s) / 2
-        number = 1  # Of the next drawn run.
-        while not self.state.has_failed:
-            left_s = self.time_s - self.state.wall_s - self._overhead_s
-            left_for_points_s = share_s - self._spent_s[CRASHES_AT_POINTS]
-            has_points = self._has_points_to_try()
-            may_draw = number <= drawn_count
-            if left_s < MIN_RUN_S:
-                return
-            if has_points and not may_draw:  # Nothing else needs the other half.
-                self._try_points(left_s)
-            elif has_points and left_for_points_s > 0:
-                self._try_points(min(left_s, left_for_points_s))
-            elif may_draw:
-                self._run_drawn_steps(number, min(RUN_S, left_s) // 1)  # In whole seconds.
-                number += 1
-            else:
-                return
-            self._remove_older_passes()
-
-    def notes(self) -> Iterator[str]:
-        """Yield what the later runs have tried, and what they have not."""
-        if self._has_surveyed:
-            yield from self.points.notes()
-        else:
-            why_ended = "a run failed first" if self.state.has_failed else "the time was used"
-            why = self._why_no_points or why_ended
-            yield f"Not tried: crash points ({why})."
-        if not self._spent_s[DRAWN_STEPS]:
-            yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
-        if untried := sorted(self._left_out - self._tried):
-            yield f"Not tried in random steps: {', '.join(untried)}."
-        if dropped := {
-            each.metric for each in self.state.experiment.expect.thresholds if not _holds_under_any_faults(each)
-        }:
-            yield f"The thresholds on {', '.join(sorted(dropped))} apply only to the faults that `chaosctl run` has."
-
-    def _run_drawn_steps(self, number: int, limit_s: float) -> None:
-        """Make one drawn run, and note which faults it has tried and which it has left out."""
-        run = self._run_to_verdict(drawn_plan(self.first_plan, self.first_plan.seed + number, limit_s), DRAWN_STEPS)
-        self._save_reproduction(run)
-        steps = steps_of(run.plan.experiment.faults)
-        drawn_names = fault_names(run.plan.experiment.faults)
-        skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
-        for name in skipped:  # Either a drawn fault, whose name ends with a number, or a whole kind such as "clock".
-            self._left_out.add(_without_number(name) if name in drawn_names else name)
-
-        untested = skipped.union(ineffective_faults(run.recording))
-        for ended in events_of(run.recording, StepEnded):
-            for fault in steps[ended.number - 1].faults:
-                if fault.name not in untested:
-                    self._tried |= {fault.kind, _without_number(fault.name or "")}
-
-    def _remove_older_passes(self) -> None:
-        """Delete the folders of the runs that have passed, except those of the default plan and of the newest."""
-        later_runs = self.state.results[1:]
-        passes = [each for each in later_runs if each.verdict == "pass" and each.folder]
-        for passed in passes[:-1]:
-            shutil.rmtree(passed.folder, ignore_errors=True)
-            passed.folder = ""
-
-    # Crash points.
-
-    def _has_points_to_try(self) -> bool:
-        if self._why_no_points:
-            return False
-        return not self._has_surveyed or bool(self.points.next_run())
-
-    def _try_points(self, limit_s: float) -> None:
-        """Run the survey if that is still due, and otherwise the next trials."""
-        trials_by_case = self.points.next_run() if self._has_surveyed else {}
-        trials = list(trials_by_case.values()) or self.points.survey()
-        settings = [_time_limit(max(MIN_RUN_S, limit_s // 1))] if limit_s < math.inf else []
-        plan = _with_faults(self.first_plan, faults_of(trials), self.first_plan.seed, *settings)
-        progress = self.points.progress() if trials_by_case else "only to see which there are"
-        run = self._run_to_verdict(plan, CRASHES_AT_POINTS, f"{CRASHES_AT_POINTS} ({progress})")
-        # The trials whose node did crash at its point, counted from 1.
-        hit_numbers = self.points.learn(run.recording, list(trials_by_case))
-        self._has_surveyed = True
-        self._save_reproduction(run)
-        if run.verdict.verdict == "fail" and trials_by_case:
-            last = _blamed_step(run) or len(trials)
-            self._single_out([trials[number - 1] for number in hit_numbers if number <= last])
-
-    def _single_out(self, trials: list[PlannedCrash]) -> None:
-        """Find out which trial of a failed run is to blame, by running each trial alone, the latest first.
-
-        If a trial fails by itself, its simpler run replaces the failed run in the results.
-        """
-        failed = self.state.results[-1]
-        for trial in reversed(trials):
-            plan = _with_faults(self.first_plan, faults_of([trial] * REPRODUCTION_VISITS), self.first_plan.seed)
-            run = self._run_once(plan, CRASHES_AT_POINTS, f'only the crash at "{trial.points[-1]}", to confirm it')
-            assert run.folder is not None, "a run on processes has a folder"
-            if run.verdict.verdict == "fail":
-                write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
-                self.state.results[-1] = _result_of(run, CRASHES_AT_POINTS)
-                return
-            shutil.rmtree(run.folder, ignore_errors=True)
-        chain = "; then ".join(describe_point(trial.points[-1]) for trial in trials)
-        if len(trials) > 1:
-            failed.details.append(f"No crash did that again by itself, so it may take several. They came {chain}.")
-
-    # One run.
-
-    def _run_to_verdict(self, plan: Plan, kind: str, what: str = "") -> RunResult:
+    def run_to_verdict(self, plan: Plan, kind: str, what: str = "") -> RunResult:
         """Run a plan and count it. A busy machine can leave any run unknown, so such a run gets a second attempt."""
         what = what or f"{kind}, seed {plan.seed}"
-        run = self._run_once(plan, kind, what)
+        run = self.run_once(plan, kind, what)
+        # The first run may have added a setting that the file lacked (`NeedsSetting`). The later runs need it too.
+        if kind == DEFAULT_PLAN and run.plan.with_override:
+            self.first_plan = run.plan
         if kind == CRASHES_AT_POINTS and run.verdict.cause == "idle-seed" and not Phases.of(run.recording).faults:
             # No node reached any of the points, so the run does not count. The notes will list those points.
             shutil.rmtree(run.folder or "", ignore_errors=True)
@@ -250,32 +162,29 @@ class _Series:
         if run.verdict.verdict == "unknown":
             # A suspected failure stays in the results, because a pass of the second attempt cannot rule out a rare bug.
             if run.verdict.has_suspected_check:
-                self.state.add(plan.seed, _result_of(run, kind))
-            self.state.notes.append(f"A run with {kind} was repeated, because it was unknown: {run.verdict.why}")
-            run = self._run_once(run.plan.again(), kind, f"{what} again")
-        self.state.add(plan.seed, _result_of(run, kind))
+                self.sweep.add(plan.seed, _result_of(run, kind))
+            self.sweep.notes.append(f"A run with {kind} was repeated, because it was unknown: {run.verdict.why}")
+            run = self.run_once(run.plan.again(), kind, f"{what} again")
+        self.sweep.add(plan.seed, _result_of(run, kind))
         return run
 
-    def _run_once(self, plan: Plan, kind: str, what: str) -> RunResult:
-        self.display.say(f"{plan.experiment.name}: after {self.state.wall_s:.0f} s, running {what}")
+    def run_once(self, plan: Plan, kind: str, what: str) -> RunResult:
+        self.display.say(f"{plan.experiment.name}: after {self.sweep.wall_s:.0f} s, running {what}")
         started_s = monotonic()
         run = self.display.watch_run(replace(plan, origin=None))
         wall_s = monotonic() - started_s
         load_s = run.recording.info.load_end_ns / NS_PER_S
-        self.state.wall_s += wall_s
-        self._spent_s[kind] += wall_s
+        self.sweep.wall_s += wall_s
+        self.spent_s[kind] += wall_s
         time_limit_s = _experiment_of(plan).generated.time_limit
         steps_s = min(load_s, time_limit_s) if time_limit_s else load_s
-        self._overhead_s = wall_s - steps_s
-        # The first run may have added a setting that the file lacked (`NeedsSetting`). The later runs need it too.
-        if plan is self.first_plan and run.plan.with_override:
-            self.first_plan = run.plan
+        self.overhead_s = wall_s - steps_s
         if run.interrupted:
-            self.state.add(plan.seed, _result_of(run, kind))  # It may have failed already.
+            self.sweep.add(plan.seed, _result_of(run, kind))  # It may have failed already.
             raise KeyboardInterrupt
         return run
 
-    def _save_reproduction(self, run: RunResult) -> None:
+    def save_reproduction(self, run: RunResult) -> None:
         """If a check has failed, save an experiment that ends with the step that the report blames.
 
         The earlier steps stay in the experiment, because the failure may depend on them.
@@ -289,6 +198,127 @@ class _Series:
             with suppress(BadInput):  # The user may have edited the file meanwhile, which must not hide the failure.
                 plan = _with_faults(self.first_plan, faults, run.plan.seed)
                 write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
+
+    def remove_older_passes(self) -> None:
+        """Delete the folders of the runs that have passed, except those of the default plan and of the newest."""
+        later_runs = self.sweep.results[1:]
+        passes = [each for each in later_runs if each.verdict == "pass" and each.folder]
+        for passed in passes[:-1]:
+            shutil.rmtree(passed.folder, ignore_errors=True)
+            passed.folder = ""
+
+
+@dataclass
+class _PointRuns:
+    """The runs with crash points: first the survey, and then the trials that `search` chooses."""
+
+    runs: _Runs
+    search: PointSearch
+    _why_impossible: str = ""
+    _has_surveyed: bool = False
+
+    def check_if_possible(self) -> None:
+        """Find out whether this service and this machine allow crash points."""
+        self._why_impossible = why_no_crash_points(self.search.experiment)
+        if not self._why_impossible and not can_filter():
+            self._why_impossible = NEEDS_SECCOMP
+
+    def has_next(self) -> bool:
+        if self._why_impossible:
+            return False
+        return not self._has_surveyed or bool(self.search.next_run())
+
+    def run_next(self, limit_s: float) -> None:
+        if self._has_surveyed:
+            self._run_trials(limit_s)
+        else:
+            self._run_survey(limit_s)
+
+    def notes(self) -> Iterator[str]:
+        if self._has_surveyed:
+            yield from self.search.coverage().notes()
+        else:
+            why_ended = "a run failed first" if self.runs.sweep.has_failed else "the time was used"
+            yield f"Not tried: crash points ({self._why_impossible or why_ended})."
+
+    def _run_survey(self, limit_s: float) -> None:
+        plan = self._plan_of(self.search.survey(), limit_s)
+        run = self.runs.run_to_verdict(plan, CRASHES_AT_POINTS, f"{CRASHES_AT_POINTS} (only to see which there are)")
+        self.search.learn(run.recording)
+        self._has_surveyed = True
+        self.runs.save_reproduction(run)
+
+    def _run_trials(self, limit_s: float) -> None:
+        trials_by_case = self.search.next_run()
+        trials = list(trials_by_case.values())
+        plan = self._plan_of(trials, limit_s)
+        run = self.runs.run_to_verdict(plan, CRASHES_AT_POINTS, f"{CRASHES_AT_POINTS} ({self.search.progress()})")
+        crashed_numbers = self.search.learn(run.recording, list(trials_by_case))
+        self.runs.save_reproduction(run)
+        if run.verdict.verdict == "fail":
+            up_to_blamed = trials[: _blamed_step(run) or len(trials)]
+            suspects = [trial for number, trial in enumerate(up_to_blamed, 1) if number in crashed_numbers]
+            results = self.runs.sweep.results  # The last one is that of `run`.
+            results[-1] = self._single_out(suspects, failed=results[-1])
+
+    def _single_out(self, trials: list[CrashChain], failed: SeedResult) -> SeedResult:
+        """Run each trial of a failed run alone, the latest first. Return the result of one that fails, or `failed`."""
+        for trial in reversed(trials):
+            plan = self._plan_of([trial] * REPRODUCTION_VISITS)
+            run = self.runs.run_once(plan, CRASHES_AT_POINTS, f'only the crash at "{trial.last_point}", to confirm it')
+            assert run.folder is not None, "a run on processes has a folder"
+            if run.verdict.verdict == "fail":
+                write_text(run.folder / REPRODUCTION_FILE, dump(plan.experiment))
+                return _result_of(run, CRASHES_AT_POINTS)
+            shutil.rmtree(run.folder, ignore_errors=True)
+        if len(trials) > 1:
+            points = "; then ".join(describe_point(trial.last_point) for trial in trials)
+            failed.details.append(f"No crash did that again by itself, so it may take several. They came {points}.")
+        return failed
+
+    def _plan_of(self, chains: list[CrashChain], limit_s: float = math.inf) -> Plan:
+        settings = [_time_limit(max(MIN_RUN_S, limit_s // 1))] if limit_s < math.inf else []
+        return _with_faults(self.runs.first_plan, faults_of(chains), self.runs.first_plan.seed, *settings)
+
+
+@dataclass
+class _DrawnRuns:
+    """The runs with drawn steps. Each has the next seed."""
+
+    runs: _Runs
+    max_count: float
+    _count: int = 0
+    _left_out: set[str] = field(default_factory=set)
+    """The names and kinds of fault that a run has left out."""
+    _tried: set[str] = field(default_factory=set)
+    """The names and kinds of fault that have had an effect."""
+
+    def has_next(self) -> bool:
+        return self._count < self.max_count
+
+    def run_next(self, limit_s: float) -> None:
+        """Make one drawn run, and note which faults it has tried and which it has left out."""
+        self._count += 1
+        first_plan = self.runs.first_plan
+        run = self.runs.run_to_verdict(drawn_plan(first_plan, first_plan.seed + self._count, limit_s), DRAWN_STEPS)
+        self.runs.save_reproduction(run)
+        steps = steps_of(run.plan.experiment.faults)
+        drawn_names = fault_names(run.plan.experiment.faults)
+        skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
+        for name in skipped:  # Either a drawn fault, whose name ends with a number, or a whole kind such as "clock".
+            self._left_out.add(_without_number(name) if name in drawn_names else name)
+
+        untested = skipped.union(ineffective_faults(run.recording))
+        for ended in events_of(run.recording, StepEnded):
+            for fault in steps[ended.number - 1].faults:
+                if fault.name not in untested:
+                    self._tried |= {fault.kind, _without_number(fault.name or "")}
+
+    def notes(self) -> Iterator[str]:
+        if not self.runs.spent_s[DRAWN_STEPS]:
+            yield "Not tried: random steps. They need time after the default plan, such as --time 10m."
+        if untried := sorted(self._left_out - self._tried):
+            yield f"Not tried in random steps: {', '.join(untried)}."
 
 
 def _result_of(run: RunResult, kind: str) -> SeedResult:

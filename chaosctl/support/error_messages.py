@@ -166,7 +166,7 @@ def cannot_read(path: object, error: OSError | EOFError) -> ChaosctlError:
     """Return the error to raise for a path that the user named: BadInput, unless a resource is exhausted."""
     if _errno_of(error) in _EXHAUSTION_MESSAGES:
         return RunError(_describe_machine_problem(error))
-    return BadInput.in_file(path, f"cannot be read: {getattr(error, 'strerror', None) or error}")
+    return BadInput.in_file(str(path), f"cannot be read: {getattr(error, 'strerror', None) or error}")
 
 
 # Tracebacks.

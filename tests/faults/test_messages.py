@@ -161,6 +161,6 @@ def test_a_race_is_logged_for_as_long_as_it_holds_its_message() -> None:
     planned.hold = trio.Event().wait
 
     run.at(1).schedule.saw_labelled(LabelledMessage(id=1, time_ns=NS_PER_S, source="n1", dest="n2", label="COMMIT"))
-    run.at(3).schedule.end_hold(planned)
+    run.at(3).schedule.end(planned)
 
     assert run.history() == [(1, "applied"), (3, "healed")]

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from chaosctl.play.game import PlayerCommand
+from chaosctl.play.moves import PlayerCommand
 
 
 class Hint(NamedTuple):

@@ -19,7 +19,8 @@ from chaosctl.experiment.library import experiment_names
 from chaosctl.patterns import PATTERNS
 from chaosctl.play.data import tables_in
 from chaosctl.play.engine import PlaybackControl
-from chaosctl.play.game import Action, Game, MoveRefused, PlayerCommand
+from chaosctl.play.game import Game
+from chaosctl.play.moves import Action, MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.play.remedies import plan_of_costs, remedies_of, with_remedy
 from chaosctl.play.simulated import Simulated
@@ -56,7 +57,7 @@ def random_command(chance, engine):
     return PlayerCommand(
         action,
         nodes,
-        chance.choice([*(game.commands if action == "operate" else game.steps), ""]),
+        chance.choice([*(game.menu.commands if action == "operate" else game.menu.steps), ""]),
         max(sent, default=0),
     )
 
@@ -78,13 +79,13 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
             if chance.random() < 0.1 and game.moves:
                 engine.control(PlaybackControl("undo"))
             go_to(engine, engine.now_ns // NS_PER_MS + chance.choice([0, 30, 200]))
-            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S, engine.view().holdings)
+            picture = painter.picture(engine.rows, engine.now_ns, NS_PER_S, engine.view().snapshots)
             assert "cannot be shown" not in [item.name for node in picture.nodes for item in node.items]
             active, _armed = game.faults_at(engine.now_ns, engine.rows.faults)
             crashed = {node for fault in active if fault.state == "down" for node in fault.nodes}
             assert crashed <= {node.name for node in picture.nodes if node.status == "down"}
         assert picture == Painter(game.plan, game.info).picture(
-            engine.rows, engine.now_ns, NS_PER_S, engine.view().holdings
+            engine.rows, engine.now_ns, NS_PER_S, engine.view().snapshots
         )
         wait_for_verdict(engine)
         assert "cannot be shown" not in str(card_of(engine))
@@ -287,7 +288,7 @@ def test_turning_the_load_off_keeps_the_data_so_far():
         before = [row.value for row in engine.rows.operations if row.type == "invoke" and row.time <= engine.now_ns]
         go_to(engine, 4000)
         balances = {
-            cell.key: int(cell.text) for node in ("n2", "n3") for cell in engine.view().holdings[node].items[0].cells
+            cell.key: int(cell.text) for node in ("n2", "n3") for cell in engine.view().snapshots[node].items[0].cells
         }
     assert [row.value for row in engine.rows.operations if row.type == "invoke"] == before
     paid = sum(each["amount"] * (1 if each["from"] == "a0" else -1) for each in before)
@@ -329,7 +330,7 @@ NOTES = Pattern("notes", "", {"notes": Notes}, ("key-value",), ("linearizable",)
 
 def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
     def shown():
-        items = engine.view().holdings["n1"].items
+        items = engine.view().snapshots["n1"].items
         return {item.name: [(cell.key, cell.text, cell.is_unsynced) for cell in item.cells] for item in items}
 
     Path("notes.py").write_text(NOTES)
@@ -344,7 +345,7 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
             "keys": [("k", "9", True)],
             "log": [(1, "7", False), (2, "8", True)],
         }
-        assert engine.view().holdings["n1"].timeouts == [("hesitation", 511 * NS_PER_MS, 611 * NS_PER_MS)]
+        assert engine.view().snapshots["n1"].timeouts == [("hesitation", 511 * NS_PER_MS, 611 * NS_PER_MS)]
 
         engine.move(PlayerCommand("crash", ["n1"]))
         go_to(engine, 560)
@@ -366,7 +367,7 @@ def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
         engine.move(PlayerCommand("send", [], "transfer", {"from": "a0", "to": "a1", "amount": 30}))
         go_to(engine, 3000)
         try_remedy(engine, "with a message table")
-        assert tables_in(engine.view().holdings)["balances"] == {"n2": {"a0": "70"}, "n3": {"a1": "100"}}
+        assert tables_in(engine.view().snapshots)["balances"] == {"n2": {"a0": "70"}, "n3": {"a1": "100"}}
         assert card_of(engine).lines == [("170 in the accounts + 30 on its way = 200.", False)]
 
 
@@ -375,5 +376,5 @@ def test_a_broken_variant_is_cured_by_the_correct_protocol():
         assert remedies_of(engine.game) == {}
     game = Game("leader-workers/no-epoch", [], on_processes=False)
     [remedy] = remedies_of(game).values()
-    assert plan_of_costs(game).experiment.system.broken
+    assert plan_of_costs(game.file).experiment.system.broken
     assert not plan_of_costs(with_remedy(game, remedy)).experiment.system.broken

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.play.game import PlayerCommand
+from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.play.engines import go_to, simulating

@@ -4,7 +4,7 @@ import pytest
 
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.play.engine import PlaybackControl
-from chaosctl.play.game import PlayerCommand
+from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS
 from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
@@ -65,5 +65,7 @@ def test_the_timeline_tells_the_step_that_meets_the_challenge(pattern, words):
         play(engine, HINTS[pattern].steps)
         game = engine.game
         sent_ns = {move.time_ns for move in game.moves if move.script}
-        picture = Painter(game.plan, game.info).picture(engine.rows, engine.now_ns, engine.now_ns, sent_ns=sent_ns)
+        picture = Painter(game.plan, game.info).picture(
+            engine.rows, engine.now_ns, engine.now_ns, player_send_times_ns=sent_ns
+        )
     assert any(words in text for _time_ns, text, _kind in picture.timeline)

@@ -119,7 +119,7 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     builder = RunBuilder(**SERVICE).fault(1000, 2000, targets=["n1"]).fault(4000, 5000, "pause", targets=["n1"])
     for at_ms in range(0, 6000, 100):
         builder.call(at_ms, 5, "fail:crash" if 1000 <= at_ms <= 2500 else "ok", value=[0, None])
-    assert [entry.row[2:] for entry in fault_timeline_of(store(builder, PASS)).shown] == [
+    assert [entry.cells[2:] for entry in fault_timeline_of(store(builder, PASS)).shown] == [
         ("down 1.60 s; 14 ok, 16 failed", "14 of 20 served"),
         ("20 ok", "10 of 10 served"),
     ]

@@ -7,7 +7,8 @@ from rich.console import Console
 
 from chaosctl.analysis.history.files.findings import Rank
 from chaosctl.reports.ci import markdown
-from chaosctl.reports.details.logs import merged_logs, quotes_of
+from chaosctl.reports.details.log_quotes import quotes_of
+from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.terminal.transcript import transcript

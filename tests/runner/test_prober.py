@@ -7,8 +7,9 @@ import pytest
 import trio
 
 from chaosctl.analysis.history.records import Operation
-from chaosctl.runner.health import Health, MustServe
+from chaosctl.runner.health import Health
 from chaosctl.runner.prober import Prober
+from chaosctl.runner.routes import MustServe
 from chaosctl.runner.workloads.workload import Invocation
 
 

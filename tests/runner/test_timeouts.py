@@ -78,14 +78,14 @@ def test_a_default_timeout_is_not_saved_but_derived_again():
     saved = dump(plan_of(on_slow_network("raft")).experiment)
 
     assert plan_of(saved).experiment.workload.timeout == 10
-    assert list(plan_of(saved, overrides=["network.latency=1ms"]).subject.timeouts.notes()) == []
+    assert list(plan_of(saved, overrides=["network.latency=1ms"]).subject.timeout_advice.notes()) == []
 
 
 def test_a_fault_that_comes_before_the_first_election_is_named():
-    assert plan_of(on_slow_network("raft")).subject.timeouts.advice == ""
+    assert plan_of(on_slow_network("raft")).subject.timeout_advice.text == ""
     assert (
         'Add 4 s to "duration"'
-        in plan_of(on_slow_network("raft"), overrides=["faults[0].at=1s"]).subject.timeouts.advice
+        in plan_of(on_slow_network("raft"), overrides=["faults[0].at=1s"]).subject.timeout_advice.text
     )
 
 

@@ -10,7 +10,9 @@ import pytest
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.pool.local import Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
-from chaosctl.search.sweep import SweepOptions, as_document, sweep
+from chaosctl.search.sweep import SweepOptions
+from chaosctl.search.sweep.document import as_document
+from chaosctl.search.sweep.runner import sweep
 from chaosctl.support.errors import ExitCode
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third, has_turn
 from tests.mutants.hunt import soak_of
@@ -27,7 +29,9 @@ def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
     experiment = soak_of(pattern, [] if IS_FULL else ["workload.rate=10"])
     for count in SEED_COUNTS[-1:] if has_turn(pattern) else SEED_COUNTS:  # The second sweep resumes the first.
         workers = Pool(run_seed, workers=1)
-        state = sweep(experiment, SweepOptions(count=count, swarm=True), workers, tmp_path, lambda _state: None)
+        state = sweep(
+            experiment, SweepOptions(count=count, is_exploration=True), workers, tmp_path, lambda _state: None
+        )
         document = as_document(state, {})
         missing_events = set(EXPECTATIONS[pattern].rare_events).intersection(document["never_occurred"]["events"])
         if state.exit_code is ExitCode.PASSED and document["passed"] >= 0.7 * count and not missing_events:

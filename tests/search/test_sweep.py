@@ -11,7 +11,10 @@ from chaosctl.reports.searches.sweep_text import metric_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
-from chaosctl.search.sweep import SEEDS_FILE, Sweep, SweepOptions, as_document, keep_failures, sweep
+from chaosctl.search.sweep import Sweep, SweepOptions
+from chaosctl.search.sweep.document import as_document
+from chaosctl.search.sweep.log import SEEDS_FILE
+from chaosctl.search.sweep.runner import keep_failures, sweep
 from chaosctl.support.errors import ExitCode, RunError
 from tests.conftest import text_of
 
@@ -62,7 +65,7 @@ def run_sweep(experiment, options, workers, results):
 
 def sweep_with(experiment, *results, swarm=False):
     """Return a sweep with these results."""
-    return Sweep(experiment, SweepOptions(swarm=swarm), list(results))
+    return Sweep(experiment, SweepOptions(is_exploration=swarm), list(results))
 
 
 def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
@@ -84,12 +87,12 @@ def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])
 def test_changed_sweep_starts_again(change, failing_experiment, tmp_path, monkeypatch):
     run_sweep(failing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path)
-    options = SweepOptions(count=3, swarm=change == "swarm")
+    options = SweepOptions(count=3, is_exploration=change == "swarm")
     workers = InlinePool(passed)
     if change == "text":
         failing_experiment = failing_experiment.model_copy(update={"duration": 0.7})
     if change == "code":
-        monkeypatch.setattr("chaosctl.search.sweep.source_digest", lambda: "other")
+        monkeypatch.setattr("chaosctl.search.sweep.log.source_digest", lambda: "other")
     assert run_sweep(failing_experiment, options, workers, tmp_path).resumed_count == 0
     assert workers.seeds_run == [0, 1, 2]
 
@@ -146,7 +149,7 @@ def test_worker_crash_outranks_a_failure(passing_experiment, tmp_path):
     state = run_sweep(
         passing_experiment, SweepOptions(count=4), InlinePool(lambda seed: results.get(seed) or passed(seed)), tmp_path
     )
-    assert state.job_failures == {2: "its worker was ended by SIGSEGV"}
+    assert state.worker_crashes == {2: "its worker was ended by SIGSEGV"}
     assert state.exit_code is ExitCode.RUN_ERROR
     assert sorted(result.seed for result in state.results) == [0, 1, 3]
 

@@ -17,7 +17,7 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.crash_points import FileNames
+from chaosctl.services.crash_points.file_names import FileNames
 from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.errors import BadInput
 from tests.conftest import HANG_TIMEOUT_S

@@ -23,6 +23,7 @@ from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services import series
+from chaosctl.services.crash_points.chain import CrashChain, PlannedCrash
 from chaosctl.services.experiment.timetable import PlannedStep, schedule
 from chaosctl.services.series import RUN_S, drawn_plan
 from chaosctl.support.errors import BadInput
@@ -176,7 +177,7 @@ def test_a_service_that_promises_no_durability_gets_no_crash_points(run_for):
 @pytest.mark.processes
 def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for, monkeypatch):
     monkeypatch.setattr(
-        series.PointSearch, "next_run", lambda _: {None: series.PlannedCrash("n1", points=("unlink a:pre",))}
+        series.PointSearch, "next_run", lambda _: {None: CrashChain("n1", crashes=(PlannedCrash("unlink a:pre"),))}
     )
     _, runs = run_for("--time 10m", has_seccomp=True)
     drawn = [plan.experiment for plan in runs.plans[1:] if not plan.experiment.has_file_point]

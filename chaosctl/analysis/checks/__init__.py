@@ -25,10 +25,10 @@ CHECKS: dict[str, str] = {
     "quorum-backed": "chaosctl.analysis.checks.consensus.elections:QuorumBacked",
     "leader-completeness": "chaosctl.analysis.checks.consensus.logs:LeaderCompleteness",
     "one-effective-leader": "chaosctl.analysis.checks.consensus.old_leaders:OneEffectiveLeader",
-    "leader-in-the-end": "chaosctl.analysis.checks.consensus.elections:LeaderInTheEnd",
+    "leader-in-the-end": "chaosctl.analysis.checks.consensus.settled_elections:LeaderInTheEnd",
     "leader-replaced": "chaosctl.analysis.checks.consensus.takeovers:LeaderReplaced",
     "leader-steps-down": "chaosctl.analysis.checks.consensus.takeovers:LeaderStepsDown",
-    "leader-agreed": "chaosctl.analysis.checks.consensus.elections:LeaderAgreed",
+    "leader-agreed": "chaosctl.analysis.checks.consensus.settled_elections:LeaderAgreed",
     "minority-silent": "chaosctl.analysis.checks.consistency.minorities:MinoritySilent",
     # Consensus.
     "agreement": "chaosctl.analysis.checks.consensus.paxos:Agreement",

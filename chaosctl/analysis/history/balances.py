@@ -65,6 +65,11 @@ class AuditReplay(msgspec.Struct, frozen=True):
     is_certain: bool
     """Whether all commits preceded the audit, so that it must equal `expected`."""
 
+    @property
+    def fits_audit(self) -> bool:
+        """Whether some prefix of the commits gives the audited balances."""
+        return self.included is not None
+
 
 class RunningTotal:
     """Prefix sums of amounts, each given as (time, amount). A time may also be an index of the history."""

@@ -61,32 +61,27 @@ class ClusterState:
                 has_known_reach = isinstance(row.fault, NodeFault | Command) and row.targets
                 self._touched.update(row.targets if has_known_reach else nodes)
 
-    def without_leader(self, leaders: Collection[str], last_leader: str, among: Collection[str]) -> frozenset[str]:
-        """Return a healthy majority `among` these peers that should have a leader and has none, or else an empty set.
+    def leaderless_majority(
+        self, leaders: Collection[str], last_leader: str, eligible: Collection[str]
+    ) -> frozenset[str] | None:
+        """Return a healthy majority that should have a leader and has none. Only `eligible` peers may belong to it.
 
         `leaders` are the nodes that claim to lead now, and `last_leader` won the latest election. A majority has a
-        leader if it is connected with one of the `leaders`. In three cases, we do not require it to elect one:
-
-        - The last leader is half alive, so the majority may still trust it.
-        - A node still claims to lead, and may hold a lock in another service. Such a lock need not expire.
-        - A node is *deaf*: it can send to the majority, but may not hear from it. It then keeps calling elections,
-          which depose each new leader. Textbook Raft allows that (Ongaro, section 9.6).
+        leader if it is connected with one of the `leaders`.
         """
-        healthy = self._healthy_majority(among, preferred=last_leader)
-        present = self._connected_with(healthy)
-        # This uses all peers, so that a healthy node does not count as half alive only because `among` leaves it out.
-        half_alive = present - self._healthy_majority(self._peers, preferred=last_leader)
-        may_hold_lock = leaders and self._dependencies
+        majority = self._healthy_majority(eligible, preferred=last_leader)
+        connected = self._connected_with(majority)
+        if not majority or not connected.isdisjoint(leaders):
+            return None
 
-        has_deaf_node = any(
-            (member, outsider) in self._disturbed_links and (outsider, member) not in self._cuts
-            for member, outsider in product(healthy, present - healthy)
-        )
-        need_not_elect = last_leader in half_alive or may_hold_lock or has_deaf_node
-        has_leader = not present.isdisjoint(leaders)
-        if need_not_elect or has_leader:
-            return frozenset()
-        return healthy
+        is_last_leader_healthy = last_leader in self._healthy_majority(self._peers, preferred=last_leader)
+        if last_leader in connected and not is_last_leader_healthy:
+            return None  # It is half alive, so the majority may still trust it.
+        if leaders and self._dependencies:
+            return None  # A node that claims to lead may hold a lock in another service, which need not expire.
+        if any(self._is_deaf(node, towards=majority) for node in connected - majority):
+            return None  # Its elections depose each new leader. Textbook Raft allows that (Ongaro, section 9.6).
+        return majority
 
     def absent_minority(self) -> frozenset[str]:
         """Return the peers that are away, if all the others are a healthy majority. Otherwise it is empty."""
@@ -102,14 +97,14 @@ class ClusterState:
         The search is greedy: it grows a group from each node in turn, beginning with `preferred`. If many links are
         cut, it may miss a majority, but it never returns a wrong one.
         """
-        if not all(self._can_join(node, self._dependencies) for node in self._dependencies):
+        if not all(self._is_undisturbed(node, towards=self._dependencies) for node in self._dependencies):
             return frozenset()  # A fault touches another service, which every peer may need.
         # Nodes with few disturbed links join first, because they keep the fewest others out of the group.
         candidates = sorted(among, key=lambda node: (self._disturbed_link_count(node), node))
         for first in sorted(candidates, key=lambda node: node != preferred):
             group: set[str] = set()
             for node in (first, *candidates):
-                if self._can_join(node, group | self._dependencies):
+                if self._is_undisturbed(node, towards=group | self._dependencies):
                     group.add(node)
             if Quorum.more_than_half_of(self._peers).is_met_by(group):
                 return frozenset(group)
@@ -118,9 +113,13 @@ class ClusterState:
     def _disturbed_link_count(self, node: str) -> int:
         return sum(node in link for link in self._disturbed_links)
 
-    def _can_join(self, node: str, group: set[str]) -> bool:
-        """Return whether no fault touches a node, or its links with a group."""
-        links = (link for other in group - {node} for link in _links_between(node, other))
+    def _is_deaf(self, node: str, towards: frozenset[str]) -> bool:
+        """Return whether a node can send to one of these others, but may not hear from it."""
+        return any((other, node) in self._disturbed_links and (node, other) not in self._cuts for other in towards)
+
+    def _is_undisturbed(self, node: str, towards: set[str]) -> bool:
+        """Return whether no fault touches a node, or its links with these others."""
+        links = (link for other in towards - {node} for link in _links_between(node, other))
         return node not in self._touched and self._disturbed_links.isdisjoint(links)
 
     def _connected_with(self, group: frozenset[str]) -> set[str]:

@@ -31,20 +31,20 @@ def final_values(recording: Recording) -> dict[str, set[CanonicalJson]]:
     return values
 
 
-def surviving_writes(values_at_end: dict[str, set[CanonicalJson]], replacements: list[Replaced]) -> set[KeyValue]:
-    """Return the writes that are not lost: the final values, and all that they replaced, directly or not.
+def with_ancestors(values_by_key: dict[str, set[CanonicalJson]], replacements: list[Replaced]) -> set[KeyValue]:
+    """Return these values, and all that they replaced, directly or not.
 
-    If c replaced b, and b replaced a, then a final value c means that all three survived.
+    If c replaced b, and b replaced a, then c gives all three. For `final_values`, these are the writes that survived.
     """
     parents = {(str(event.key), json_key(event.value)): event.values for event in replacements}
-    survivors: set[KeyValue] = set()
-    to_visit = [(key, value) for key, values in values_at_end.items() for value in values]
+    found: set[KeyValue] = set()
+    to_visit = [(key, value) for key, values in values_by_key.items() for value in values]
     while to_visit:
         key, value = to_visit.pop()
-        if (key, value) not in survivors:
-            survivors.add((key, value))
+        if (key, value) not in found:
+            found.add((key, value))
             to_visit += [(key, json_key(parent)) for parent in parents.get((key, value), ())]
-    return survivors
+    return found
 
 
 def discarded_writes(recording: Recording) -> set[KeyValue]:

@@ -31,6 +31,7 @@ from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import HTTP_STATUS
+from chaosctl.support.answer_labels import AnswerKind, asked_label
 from chaosctl.support.extensions import FIRST_TRIAL_FLOW
 from chaosctl.support.registry import load
 
@@ -45,8 +46,8 @@ Fate = Literal["confirmed", "empty", "failed", "lost", "unknown"]
 Its receiver "confirmed" it, found no row or value ("empty"), or answered with an error ("failed"). A "lost" call never
 arrived. In all other cases the fate is "unknown".
 """
-_FATES: dict[str, Fate] = {"": "confirmed", "empty ": "empty", "error ": "failed"}
-"""The fate of a call, by what precedes "answer to" in the label of its answer, as in "error answer to COMMIT"."""
+
+_FATES: dict[AnswerKind, Fate] = {AnswerKind.OK: "confirmed", AnswerKind.EMPTY: "empty", AnswerKind.ERROR: "failed"}
 
 
 class Hop(msgspec.Struct, frozen=True, kw_only=True):
@@ -235,8 +236,7 @@ def _pair_answers(messages: Iterable[JoinedMessage]) -> None:
 def _pairing_key(sent: MessageRow) -> object:
     """Return what a call and its answer share: the exchange and the call's type, or the client and its `msg_id`."""
     if sent.connection:
-        call_type = sent.type.split("answer to ", 1)[-1]  # The log has "COMMIT", and then "answer to COMMIT".
-        return _exchange_of(sent), call_type
+        return _exchange_of(sent), asked_label(sent.type)
     if sent.is_answer:
         return sent.dest, sent.in_reply_to
     return sent.process, sent.msg_id
@@ -376,8 +376,10 @@ def _commits_among(messages: Iterable[JoinedMessage]) -> list[MessageRow]:
 def _fate_of(call: JoinedMessage, faults: Sequence[FaultPeriod]) -> Fate:
     if call.answer is None:
         return "lost" if call.is_lost else "unknown"
-    prefix, _, _ = call.answer.sent.type.partition("answer to ")
-    fate = _FATES.get(prefix, "unknown")
+    kind = AnswerKind.of(call.answer.sent.type)
+    if kind is None:
+        return "unknown"
+    fate = _FATES[kind]
     # A confirmation proves nothing if the receiver crashed afterwards, because it may not have synced the change.
     crashes = [fault for fault in faults if fault.row.is_crash_start and call.sent.dest in fault.row.targets]
     if fate == "confirmed" and any(call.sent.time <= crash.start_ns for crash in crashes):
@@ -389,7 +391,8 @@ def _is_routine(message: JoinedMessage) -> bool:
     """Return whether a message is a BEGIN or a plain answer that neither met a fault nor brought the ID."""
     if message.fault_occurrences or message.is_lost or message.is_first_with_id:
         return False
-    return message.sent.type.startswith(("BEGIN", "answer to ", "empty answer to "))
+    label = message.sent.type
+    return label.startswith("BEGIN") or AnswerKind.of(label) in (AnswerKind.OK, AnswerKind.EMPTY)
 
 
 def _label_of(sent: MessageRow) -> str:

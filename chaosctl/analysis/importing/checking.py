@@ -22,9 +22,9 @@ from chaosctl.analysis.history.balances import opening_balances
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.importing.data_types import BANK_CHECKS, DATA_TYPES, HISTORY_CHECKS
-from chaosctl.analysis.importing.formats import import_history
+from chaosctl.analysis.importing.formats import ImportedHistory, import_history
 from chaosctl.analysis.importing.inference import HistoryOptions, PreparedHistory, prepare_history, values_by_key_text
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.support.errors import BadInput
@@ -35,11 +35,11 @@ CHECKS_WITH_MODEL = (*OBJECT_CHECKS, *QUEUE_CHECKS)
 
 
 class CheckedHistory(msgspec.Struct, frozen=True):
-    """An imported history, the model that it was checked against, and the results."""
+    """An imported history, the data type that it was checked as, and the results."""
 
     path: str
     format: str
-    model: str
+    data_type: str
     """What the operations act on, such as "register"."""
     has_times: bool
     recording: Recording
@@ -61,20 +61,13 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
         results = {name: _run_check(name, history) for name in options.checks}
     else:
         results = _run_default_checks(history)
-
-    if imported.by_time:  # The times contradict the order of the rows, so check both orders.
-        recording = replace(imported.recording, operations=imported.by_time)
-        by_time = prepare_history(path, replace(imported, recording=recording, notes=[]), options)
-        results = {name: _if_agreed(result, _run_check(name, by_time)) for name, result in results.items()}
-    # The times contradict the order of the rows, but give no valid history. (None means that the two orders agree.)
-    elif imported.by_time == []:
-        why = "Sorted by time, the rows are no valid history. Correct the times, or remove them if the order is right."
-        results = dict.fromkeys(results, untested(why))
+    if imported.times_contradict_rows:
+        results = _confirmed_in_time_order(results, path, imported, options)
 
     return CheckedHistory(
         path=str(path),
         format=imported.format,
-        model=history.data_type,
+        data_type=history.data_type,
         has_times=imported.has_times,
         recording=history.recording,
         checks=results,
@@ -103,6 +96,18 @@ def _run_default_checks(history: PreparedHistory) -> dict[str, CheckResult]:
     if fallback and not any(check.result == Verdict.PASS for check in results.values()):
         results[fallback] = _run_check(fallback, history)
     return results
+
+
+def _confirmed_in_time_order(
+    results: dict[str, CheckResult], path: Path, imported: ImportedHistory, options: HistoryOptions
+) -> dict[str, CheckResult]:
+    """Run the same checks on the rows sorted by time. A result that they do not confirm becomes unknown."""
+    if not imported.sorted_by_time:
+        why = "Sorted by time, the rows are no valid history. Correct the times, or remove them if the order is right."
+        return dict.fromkeys(results, untested(why))
+    recording = replace(imported.recording, operations=imported.sorted_by_time)
+    history = prepare_history(path, replace(imported, recording=recording, notes=[]), options)
+    return {name: _if_agreed(result, _run_check(name, history)) for name, result in results.items()}
 
 
 def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:

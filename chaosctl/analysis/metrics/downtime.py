@@ -1,32 +1,24 @@
 """The metrics `downtime` and `recovery-time`: for how long the system was down, and for how long after a fault.
 
-Both are computed from *gaps*. A gap is the time between two answers to a group of clients. It contains an *outage* if
-more operations were *missed* in it, by failing or having to wait, than chance explains. Clients test the system only
-when they send something, so the length of an outage is known only within two bounds:
-
-    answers      |   |                        |   |
-    missed              x    x   x    x
-    at_least            [-------------]
-    the outage          [---------------------]
-    at_most          [------------------------]
-
-`gaps.py` finds the gaps, and `outages.py` chooses the groups of clients.
+Clients test the system only when they send something, so both are known only within two bounds, which
+`outage_estimate.py` draws. `outages.py` says whose outages count.
 """
 
 from collections.abc import Iterator, Sequence
-from operator import attrgetter
 from typing import ClassVar
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import overlapping_spans, total_length_ns
+from chaosctl.analysis.history.spans import Span, overlapping_spans, total_length_ns
+from chaosctl.analysis.metrics.chance import STRAY_CHANCE
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
-from chaosctl.analysis.metrics.gaps import IDLE_INTERVALS, STRAY_CHANCE, Gap, notable_outages
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import FAULT
+from chaosctl.analysis.metrics.outage_detection import IDLE_INTERVALS
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.support.units import NS_PER_S
 
@@ -53,26 +45,21 @@ class Downtime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the downtime of each slice, and of each fault."""
+        phases = observed.phases
         by_slice = demand_of(observed.recording).by_slice
-        faults = dict.fromkeys(fault.row.name for fault in observed.phases.faults)
-        selections = [(selection, "") for selection in by_slice]
-        selections += [(Slice(), fault) for fault in faults]
+        outages = outages_of(observed.recording)
         values = []
-        for selection, fault in selections:
-            if gaps := outages_of(observed.recording).select(selection, fault):
-                longest = downtime_of(gaps, observed.phases, selection.phase)
-                samples = len(by_slice.get(selection, ()))
-                # The gaps come from all kinds of operations together. If this slice has one kind that clients rarely
-                # send, a longer outage of that kind could hide between two of its operations. So we raise the upper
-                # bound to a few times the mean interval between them.
-                if selection.f:
-                    spans = observed.phases.spans(FAULTS if selection.side else selection.phase)
-                    unseen_s = min(1, IDLE_INTERVALS / samples) * total_length_ns(spans) / NS_PER_S
-                    at_least_s, _ = longest.extra["bounds"]
-                    longest.extra["bounds"] = [at_least_s, max(longest.upper_bound, unseen_s)]
-                values.append(
-                    MeasuredValue(longest.value, samples, **selection._asdict(), fault=fault, extra=longest.extra)
-                )
+        for selection, samples in by_slice.items():
+            if estimates := outages.counted_for_slice(selection):
+                unseen_s = _longest_unseen_s(selection, len(samples), phases)
+                longest = downtime_of(estimates, phases, selection.phase, min_upper_bound_s=unseen_s)
+                values.append(MeasuredValue(longest.value, len(samples), **selection._asdict(), extra=longest.extra))
+
+        total_samples = len(by_slice.get(Slice(), ()))
+        for name in dict.fromkeys(fault.row.name for fault in phases.faults):
+            if estimates := outages.counted_for_fault_name(name):
+                longest = downtime_of(estimates, phases)
+                values.append(MeasuredValue(longest.value, total_samples, fault=name, extra=longest.extra))
         return values
 
 
@@ -108,71 +95,104 @@ class RecoveryTime:
         return [value]
 
 
-def downtime_of(gaps: Sequence[Gap], phases: Phases, phase: PhaseName = ALL) -> MeasuredValue:
-    """Return the longest outage in one or more gaps, in seconds, with its bounds."""
-    longest = max(gaps, key=attrgetter("seconds"))
-    at_least_ns = max(total_length_ns([gap.at_least]) for gap in gaps)
-    at_most_ns = max(total_length_ns([gap.at_most]) for gap in gaps)
-    value = MeasuredValue(longest.seconds, extra={"bounds": [at_least_ns / NS_PER_S, at_most_ns / NS_PER_S]})
-    if outages := notable_outages(gaps):
+def downtime_of(
+    estimates: Sequence[OutageEstimate],
+    phases: Phases,
+    phase: PhaseName = ALL,
+    *,
+    min_upper_bound_s: float | None = None,
+) -> MeasuredValue:
+    """Return the length of the longest of one or more outages, in seconds, with its bounds."""
+    longest_s = max(each.seconds for each in estimates)
+    at_least_s = max(total_length_ns([each.at_least]) for each in estimates) / NS_PER_S
+    at_most_s = max(total_length_ns([each.at_most]) for each in estimates) / NS_PER_S
+    if min_upper_bound_s is not None:
+        at_most_s = max(at_least_s, at_most_s, min_upper_bound_s)
+    value = MeasuredValue(longest_s, extra={"bounds": [at_least_s, at_most_s]})
+    if outages := notable_outages(estimates):
         value.extra |= {"outages": len(outages), "total_s": sum(outage.seconds for outage in outages)}
     # The value is only a lower bound if an outage was cut off, either by the end of the load or because chaosctl
     # repaired the faults. That holds even for a short outage, which might have gone on to become the longest. An outage
     # that begins only with the repair, as when the old leader returns, does not count as cut off.
-    waits = [(gap.start_ns, gap.latest_end_ns) for gap in gaps if gap.missed]
-    if any(gap.is_open for gap in gaps) or phases.cut_off_by_repair(waits, phase):
+    waits = [(each.start_ns, each.latest_end_ns) for each in estimates if each.missed]
+    if any(each.is_open for each in estimates) or phases.cut_off_by_repair(waits, phase):
         value.mark_as_lower_bound()
     return value
 
 
-def recoveries_of(recording: Recording) -> list[Gap]:
-    """Return the recoveries from the faults, each as a gap that begins at the end of a fault.
+def _longest_unseen_s(selection: Slice, sample_count: int, phases: Phases) -> float | None:
+    """Return how long an outage could hide between two operations of a slice's kind, or None if it has all kinds.
 
-    If a fault ends at 4 s and some clients have an outage from 4.2 s to 4.5 s, the recovery lasts from 4 s to 4.5 s.
-    Two kinds of gap without an outage are returned too. They can raise only the upper bound of the recovery time:
-
-    - The first answer comes at 4.1 s, and nothing was missed. The recovery may have taken up to 0.1 s.
-    - One operation fails between answers at 4.6 s and 4.7 s. That may be chance, or the end of a recovery of 0.7 s.
+    The upper bounds of outages come from the answers to all kinds, so they are too low for a kind that is rarely sent.
     """
+    if not selection.f:
+        return None
+    spans = phases.spans(FAULTS if selection.side else selection.phase)
+    return min(1, IDLE_INTERVALS / sample_count) * total_length_ns(spans) / NS_PER_S
+
+
+# Recoveries.
+
+
+def recoveries_of(recording: Recording) -> list[OutageEstimate]:
+    """Return the outages after faults, each extended back to the end of its fault."""
     demand = demand_of(recording)
     calm_spans = demand.phases.spans(AFTER)
     recoveries = []
-    for gap in (*_gaps_of_any_clients(recording), *_partial_outages(recording)):
-        for since_ns, until_ns in overlapping_spans(calm_spans, gap.at_most):
-            [part] = gap.within([(since_ns, until_ns)])
-            earliest_start_ns, latest_end_ns = part.at_most
-            at_most = (since_ns, latest_end_ns)
-            lasts_to_end_of_calm = latest_end_ns == until_ns  # No answer came before the next fault or the run's end.
-            if part.has_outage:
-                _, earliest_end_ns = part.at_least
-                at_least = (since_ns, earliest_end_ns)
-                is_open = part.is_open or lasts_to_end_of_calm
-                recoveries.append(Gap(at_most, at_least, since_ns, part.end_ns, part.missed, is_open=is_open))
-            elif earliest_start_ns == since_ns:  # An outage may hide before the first answer after the fault.
-                recoveries.append(part)
-            elif not lasts_to_end_of_calm and any(map(demand.is_unserved, gap.missed)):
-                recoveries.append(part._replace(at_most=at_most))  # A stray failure may be the end of the recovery.
+    for outage in (*_outages_of_any_clients(recording), *_partial_outages(recording)):
+        for calm in overlapping_spans(calm_spans, outage.at_most):
+            if recovery := _as_recovery(outage, calm, demand):
+                recoveries.append(recovery)
     return recoveries
 
 
-def _gaps_of_any_clients(recording: Recording) -> Iterator[Gap]:
-    """Yield the gaps of the whole system, and the gaps of each node's clients.
+def _as_recovery(outage: OutageEstimate, calm: Span, demand: Demand) -> OutageEstimate | None:
+    """Return what an outage says about the recovery in the `calm` time from a fault to the next, or to the run's end.
 
-    A gap is left out if it missed only operations that were not served before the faults either, such as writes to a
-    replica.
+    There are three cases, here for a fault that ends at 4 s. The last two raise only the upper bound.
+
+    - Some clients have an outage from 4.2 s to 4.5 s. The recovery lasts from 4 s to 4.5 s.
+    - The first answer comes at 4.1 s, and nothing was missed. The recovery may have taken up to 0.1 s.
+    - One operation fails between answers at 4.6 s and 4.7 s. That may be chance, or the end of a recovery of 0.7 s.
+    """
+    fault_end_ns, calm_end_ns = calm
+    [outage] = outage.within([calm])
+    lasts_to_end_of_calm = outage.latest_end_ns == calm_end_ns
+    if outage.is_proven:
+        _, proven_until_ns = outage.at_least
+        return OutageEstimate(
+            at_most=(fault_end_ns, outage.latest_end_ns),
+            at_least=(fault_end_ns, proven_until_ns),
+            start_ns=fault_end_ns,
+            end_ns=outage.end_ns,
+            missed=outage.missed,
+            is_open=outage.is_open or lasts_to_end_of_calm,
+        )
+    if outage.earliest_start_ns == fault_end_ns:
+        return outage
+    if not lasts_to_end_of_calm and any(map(demand.is_unserved, outage.missed)):
+        return outage._replace(at_most=(fault_end_ns, outage.latest_end_ns))
+    return None
+
+
+def _outages_of_any_clients(recording: Recording) -> Iterator[OutageEstimate]:
+    """Yield the outages of the whole system, and those of each node's clients.
+
+    An outage is left out if it missed only operations that were not served before the faults either, such as writes to
+    a replica.
     """
     demand = demand_of(recording)
     outages = outages_of(recording)
-    gaps = list(outages.of_system)
+    estimates = list(outages.of_system)
     for home in sorted(outages.homes):
-        gaps += [gap for gap in outages.of_clients(frozenset([home])) if gap.missed]
-    for gap in gaps:
-        if not gap.missed or any(_was_served_before(demand, call) for call in gap.missed):
-            yield gap
+        estimates += [each for each in outages.of_clients(frozenset([home])) if each.missed]
+    for estimate in estimates:
+        if not estimate.missed or any(_was_served_before(demand, call) for call in estimate.missed):
+            yield estimate
 
 
-def _partial_outages(recording: Recording) -> Iterator[Gap]:
-    """Yield a gap for each degraded period that was clearly worse than the time before the faults.
+def _partial_outages(recording: Recording) -> Iterator[OutageEstimate]:
+    """Yield each degraded period that was clearly worse than the time before the faults.
 
     In a degraded period, only a share of the operations is served (`degradation.py`). Clearly worse means that more
     than twice the usual share failed, on top of the stray failures that even a healthy system may have.
@@ -187,7 +207,7 @@ def _partial_outages(recording: Recording) -> Iterator[Gap]:
         if len(unserved) > clearly_worse_share * period.due_count:
             start_ns, end_ns = period.start_ns, period.end_ns
             last_failure_ns = min(end_ns - 1, max(start_ns, unserved[-1].due_ns))
-            yield Gap(
+            yield OutageEstimate(
                 at_most=(start_ns, end_ns),
                 at_least=(start_ns, last_failure_ns),
                 start_ns=start_ns,

@@ -4,13 +4,12 @@ A failed operation has no latency. But if only answers counted, a system would l
 drops: with a quarter of all operations timing out, the 99th percentile of the others may well be 20 ms. So a failure
 for which the client had to wait counts with that time, as a lower bound. Statistics calls this a censored observation.
 
-- An operation that *timed out* always counts, as slower than the timeout.
-- An error counts if it came later than the percentile of the answers. So it can only raise that percentile. If it took
-  about as long as an answer, as an abort does, it counts with that time and is no lower bound.
-- A quicker error, such as a broken connection, is *left out*. It lowers `availability`, and says nothing about latency.
-- An operation that was never sent counts like an error. But chaosctl holds operations back when a node does not
-  answer, so they might all have timed out. If they are enough to decide a percentile, it is only a lower bound.
-- If nothing was served during a fault, the only answers are those that waited for its end. They are lower bounds too.
+Suppose that we want the 99th percentile. That of the answers alone is 20 ms, and their median is 10 ms:
+
+    an error after 1 ms      is left out, since it could only lower the percentile. It lowers `availability` instead.
+    an abort after 25 ms     counts as 25 ms, since it took about as long as an answer
+    an error after 300 ms    counts as at least 300 ms, since it took more than SLOW_FACTOR times the median
+    a timeout after 1 s      counts as more than 1 s
 
 Percentiles are by nearest rank and weighted (see `demand.py`), so each is a time that some client has waited.
 """
@@ -27,7 +26,8 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.spans import Span
-from chaosctl.analysis.metrics.demand import SLOW_FACTOR, Sample, Slice, demand_of
+from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
+from chaosctl.analysis.metrics.usual_latencies import SLOW_FACTOR
 
 
 class Percentile(NamedTuple):
@@ -46,10 +46,11 @@ class Latencies:
     """The distribution of the latencies in one slice.
 
     chaosctl repairs the faults that are still active at the end, and some operations might never have been answered
-    without that repair. `cut_off` has the span of each such operation, whose latency is only a lower bound.
+    without that repair. `ended_by_repair` has their spans, and their latencies are only lower bounds. So are all
+    latencies if nothing was served during a fault, because the only answers are then those that waited for its end.
     """
 
-    def __init__(self, samples: Sequence[Sample], cut_off: set[Span], *, was_any_served: bool) -> None:
+    def __init__(self, samples: Sequence[Sample], ended_by_repair: set[Span], *, was_any_served: bool) -> None:
         self._was_any_served = was_any_served
         answers: list[Sample] = []
         self._failures: list[Sample] = []
@@ -59,45 +60,57 @@ class Latencies:
             else:
                 self._failures.append(sample)
         self._answers = _Distribution.of([(sample.call.latency_ns, sample.weight) for sample in answers])
-        repaired = []
-        if cut_off:  # Most runs have none, and need no second pass over the answers.
-            repaired = [sample.call for sample in answers if _span_of(sample.call) in cut_off]
-        self._shortest_cut_off_ns = min((call.latency_ns for call in repaired), default=inf)
+        after_repair = []
+        if ended_by_repair:  # Most runs have none, and need no second pass over the answers.
+            after_repair = [sample.call for sample in answers if _span_of(sample.call) in ended_by_repair]
+        self._shortest_ended_by_repair_ns = min((call.latency_ns for call in after_repair), default=inf)
 
     def percentile(self, percent: float) -> Percentile | None:
         """Return a percentile above 0 and up to 100, or None if no operation was answered or timed out."""
-        answers = self._answers
-        percentile_of_answers_ns = _percentile([answers], percent)
-        counted = [
-            each
-            for each in self._failures
-            if each.call.has_timed_out or each.call.latency_ns > percentile_of_answers_ns
-        ]
+        counted, left_out = self._split_failures(percent)
         waits = _Distribution.of([(waited_ns(sample.call), sample.weight) for sample in counted])
-        latency_ns = _percentile([answers, waits], percent)
+        latency_ns = _percentile([self._answers, waits], percent)
         if latency_ns == inf:
             return None
 
-        counted_calls = _calls_by_index(counted)
-        left_out = [sample for sample in self._failures if sample.call.invoked.index not in counted_calls]
-        unsent_weight = sum(sample.weight for sample in left_out if sample.call.error == NOT_SENT)
-        known_weight = answers.weight_up_to(inf)
-        total_weight = known_weight + waits.weight_up_to(inf) + unsent_weight
-        # If the answers alone do not reach the percentile, it may lie among the operations that were never sent.
-        may_be_unsent = unsent_weight > 0 and 100 * known_weight < percent * total_weight
-        is_censored = latency_ns >= self._shortest_censored_ns(counted)
+        is_lower_bound = (
+            latency_ns >= self._shortest_lower_bound_ns(counted)
+            or self._may_lie_among_unsent(percent, waits, left_out)
+            or not self._was_any_served
+        )
         return Percentile(
             latency_ns,
-            is_lower_bound=is_censored or may_be_unsent or not self._was_any_served,
-            samples=len(answers.sorted_ns) + len(counted),
-            counted=list(counted_calls.values()),
-            left_out=list(_calls_by_index(left_out).values()),
+            is_lower_bound=is_lower_bound,
+            samples=len(self._answers.sorted_ns) + len(counted),
+            counted=_distinct_calls(counted),
+            left_out=_distinct_calls(left_out),
         )
 
-    def _shortest_censored_ns(self, failures: Sequence[Sample]) -> float:
-        """Return the shortest wait that was cut short, or infinity. From there on, a percentile is a lower bound."""
+    def _split_failures(self, percent: float) -> tuple[list[Sample], list[Sample]]:
+        """Return the failures that count for a percentile, and those that are left out."""
+        percentile_of_answers_ns = _percentile([self._answers], percent)
+        counted, left_out = [], []
+        for sample in self._failures:
+            if sample.call.has_timed_out or sample.call.latency_ns > percentile_of_answers_ns:
+                counted.append(sample)
+            else:
+                left_out.append(sample)
+        return counted, left_out
+
+    def _may_lie_among_unsent(self, percent: float, waits: "_Distribution", left_out: Sequence[Sample]) -> bool:
+        """Return whether operations were never sent, and the answers are too few to reach the percentile without them.
+
+        chaosctl holds operations back when a node does not answer, so they might all have timed out.
+        """
+        unsent_weight = sum(sample.weight for sample in left_out if sample.call.error == NOT_SENT)
+        answered_weight = self._answers.weight_up_to(inf)
+        total_weight = answered_weight + waits.weight_up_to(inf) + unsent_weight
+        return unsent_weight > 0 and 100 * answered_weight < percent * total_weight
+
+    def _shortest_lower_bound_ns(self, failures: Sequence[Sample]) -> float:
+        """Return the shortest latency that is only a lower bound, or infinity. From there on, so is a percentile."""
         slow_ns = SLOW_FACTOR * _percentile([self._answers], 50)
-        shortest_ns = self._shortest_cut_off_ns
+        shortest_ns = self._shortest_ended_by_repair_ns
         for sample in failures:
             if _has_given_up(sample.call, slow_ns):
                 shortest_ns = min(shortest_ns, waited_ns(sample.call))
@@ -109,11 +122,11 @@ def latencies_by_slice(recording: Recording) -> dict[Slice, Latencies]:
     """Return the distribution of each slice in which an operation was due."""
     demand = demand_of(recording)
     waits = [_span_of(call) for call in demand.calls if call.is_answered and demand.is_affected(call)]
-    cut_off = set(demand.phases.cut_off_by_repair(waits))
+    ended_by_repair = set(demand.phases.cut_off_by_repair(waits))
     latencies = {}
     for selection, samples in demand.by_slice.items():
         was_any_served = any(sample.is_available(selection) for sample in samples)
-        latencies[selection] = Latencies(samples, cut_off, was_any_served=was_any_served)
+        latencies[selection] = Latencies(samples, ended_by_repair, was_any_served=was_any_served)
     return latencies
 
 
@@ -127,7 +140,9 @@ def waited_ns(call: Call) -> int:
 
 def _has_given_up(call: Call, slow_ns: float) -> bool:
     """Return whether the client or the node stopped waiting for an answer that would have taken longer."""
-    return call.has_timed_out or call.error == "timeout" or call.latency_ns > slow_ns
+    has_client_timed_out = call.has_timed_out
+    has_node_timed_out = call.error == "timeout"
+    return has_client_timed_out or has_node_timed_out or call.latency_ns > slow_ns
 
 
 class _Distribution(NamedTuple):
@@ -165,9 +180,9 @@ def _percentile(parts: Sequence[_Distribution], percent: float) -> float:
     return lowest_ns
 
 
-def _calls_by_index(samples: Sequence[Sample]) -> dict[int, Call]:
+def _distinct_calls(samples: Sequence[Sample]) -> list[Call]:
     """Return each operation once, although it may have several samples."""
-    return {sample.call.invoked.index: sample.call for sample in samples}
+    return list({sample.call.invoked.index: sample.call for sample in samples}.values())
 
 
 def _span_of(call: Call) -> Span:

@@ -3,12 +3,14 @@
 Start reading at `decide`, which uses the other modules:
 
 - `result`: the four results that a check can report.
+- `checking`: runs the checks.
 - `liveness`: whether the system had enough time for something that has not happened yet.
 - `blame`: after which fault the damage appeared in a service.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
-- `coverage`, `steady_state` and `overload`: whether the run tested anything.
+- `coverage`, `fault_effects`, `steady_state` and `overload`: whether the run tested anything.
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
 - `machine`: whether a busy machine disturbed the run.
 - `margins`: how far that can have moved a metric.
+- `explanation`: the sentence that explains the verdict.
 - `advice`: what the user can change to turn an unknown result into a verdict.
 """

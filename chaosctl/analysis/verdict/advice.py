@@ -90,7 +90,7 @@ class NotApplicable(CheckResult, frozen=True):
     """The unknown result of a check that does not fit the run, before its advice is added.
 
     The advice is to remove the check, which is possible only if the user has chosen it. A check does not know who chose
-    it, so `decide.py` adds the advice.
+    it, so `checking.py` adds the advice.
     """
 
     def with_removal_advice(self, *, is_removable: bool) -> CheckResult:

@@ -14,21 +14,15 @@ messages.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import at_time, count_text
+from chaosctl.analysis.checks.evidence import at_time
 from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.choices import was_chosen_before
-from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.runner import (
     CommandFailed,
     Exited,
-    FileDamaged,
     InboxFull,
     LimitReached,
-    NoFileDamaged,
     NoInitOk,
-    NotTried,
     PastNetwork,
     Problem,
     Ready,
@@ -50,84 +44,34 @@ from chaosctl.analysis.verdict.advice import (
     load_key,
     unmatched_answers_clause,
 )
+from chaosctl.analysis.verdict.fault_effects import gaps_of_ineffective_faults
+from chaosctl.analysis.verdict.gap import BUSY_MACHINE, CoverageGap
 from chaosctl.analysis.verdict.machine import describe_busy_machine
 from chaosctl.analysis.verdict.overload import OVERLOADED, why_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
-from chaosctl.faults.fault import Fault
-from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.partition import Partition
-from chaosctl.faults.row import (
-    FaultRow,
-    MissedStart,
-)
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
 
-BUSY_MACHINE = "busy-machine"
-"""The cause of a gap that the delays of the machine explain."""
-
 IN_REPLY_TO_ADVICE = "Set in_reply_to to the msg_id of the request."
 
-MISSED_CALLS = {
-    "slow": "chaosctl saw no sync of its target meanwhile, and cannot see those through io_submit or io_uring. "
-    "If it uses neither, let the fault last longer, send writes, or check that the program syncs its data",
-    "fsync-error": "chaosctl saw no sync in {data} meanwhile, and cannot see those through io_submit or io_uring. "
-    "If its target uses neither, let the fault last longer, send writes, or check that it syncs its data there",
-    "full": "chaosctl saw no write in {data} meanwhile, and cannot see those through mmap, io_submit or io_uring. "
-    "If its target uses none of these, let the fault last longer, send writes, or check that it keeps its data there",
-}
-"""Why a disk fault had no effect, and what to do, by its mode."""
 
-
-class CoverageGap(NamedTuple):
-    """A reason why a run proves nothing. Runs with the same gap share its `cause`; `text` has this run's details."""
-
-    cause: str
-    reason: str
-    advice: str | None = None
-
-    @property
-    def text(self) -> str:
-        """The reason, followed by the advice if there is any."""
-        return self.reason if self.advice is None else f"{self.reason} {self.advice}"
-
-    @property
-    def disturbance(self) -> str:
-        """The text if it is about a busy machine, and otherwise empty."""
-        return self.text if self.cause == BUSY_MACHINE else ""
-
-
-def coverage_gaps(recording: Recording, *, is_drawn: bool = False, is_stopped: bool = False) -> list[CoverageGap]:
+def coverage_gaps(
+    recording: Recording, *, needs_only_one_effect: bool = False, is_stopped: bool = False
+) -> list[CoverageGap]:
     """Return why this run proves nothing; empty if it may prove something.
 
     The verdict shows the first gap, so causes come before their consequences.
 
-    Normally, each fault must have an effect, and the system must be steady before the first fault. If chaosctl drew the
-    faults at random (`is_drawn`), nobody intended each single fault. It is then enough that one fault had an effect,
-    and that the system served. Such a run must have been steady only if it is stepwise, because other drawn runs
-    compare nothing with the time before the faults.
+    Normally, each fault must have an effect. But if chaosctl drew the faults at random, nobody intended each single
+    fault, and the run `needs_only_one_effect`.
 
     If the run was stopped early (`is_stopped`), we do not report what it left untested, because the rest of the run
     might have tested that.
     """
     node_gaps = list(_describe_node_problems(recording))
-    untested_gaps = list(_why_nothing_finished(recording))
-    if overload := why_overloaded(recording):  # It explains why operations did not finish or succeed.
-        untested_gaps = [CoverageGap(OVERLOADED, overload.reason, overload.advice)]
-    elif is_drawn:
-        untested_gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
-        if recording.info.setup.is_stepwise:
-            untested_gaps += _gaps("unsteady", why_not_steady(recording))
-    else:
-        untested_gaps += _gaps_of_ineffective_faults(recording)
-        untested_gaps += _gaps("unsteady", why_not_steady(recording))
-        untested_gaps += _gaps("no-change", (f"{change.text}." for change in failed_changes(recording)))
-    if is_stopped:
-        untested_gaps = []
-    elif not untested_gaps:  # Any of the gaps above would already explain why an operation never succeeded.
-        untested_gaps = list(_why_never_succeeded(recording))
-        untested_gaps += list(_why_no_request_met_a_fault(recording))
+    untested_gaps = [] if is_stopped else _untested_gaps(recording, needs_only_one_effect=needs_only_one_effect)
 
     # A busy machine is no gap in itself. We name it only as the possible cause of another gap.
     machine_gaps = []
@@ -184,7 +128,26 @@ def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
     return [CoverageGap(cause, text) for text in texts]
 
 
-# Faults that tested nothing.
+# Runs that tested nothing.
+
+
+def _untested_gaps(recording: Recording, *, needs_only_one_effect: bool) -> list[CoverageGap]:
+    if overload := why_overloaded(recording):  # It explains why operations did not finish or succeed.
+        return [CoverageGap(OVERLOADED, overload.reason, overload.advice)]
+
+    gaps = list(_why_nothing_finished(recording))
+    if needs_only_one_effect:
+        gaps += _gaps("idle-seed", _why_seed_was_idle(recording))
+        # Other runs with drawn faults compare nothing with the time before the faults.
+        if recording.info.setup.is_stepwise:
+            gaps += _gaps("unsteady", why_not_steady(recording))
+    else:
+        gaps += gaps_of_ineffective_faults(recording)
+        gaps += _gaps("unsteady", why_not_steady(recording))
+        gaps += _gaps("no-change", (f"{change.text}." for change in failed_changes(recording)))
+    if gaps:  # Any of them would already explain why an operation never succeeded.
+        return gaps
+    return [*_why_never_succeeded(recording), *_why_no_request_met_a_fault(recording)]
 
 
 def _why_seed_was_idle(recording: Recording) -> Iterator[str]:
@@ -192,126 +155,6 @@ def _why_seed_was_idle(recording: Recording) -> Iterator[str]:
         yield "No fault of this seed had an effect."
     if recording.info.load.has_clients and not any(row.type == "ok" for row in recording.operations):
         yield "No operation succeeded with this seed."
-
-
-def _gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
-    """Yield a reason for each fault that never started, or had no effect in any of its occurrences.
-
-    Each occurrence has a row for when it was "applied" and one for when it was "healed". The second says how many nodes
-    or messages it `touched`. A fault that could not start has a row "never" instead.
-    """
-    applied = [row for row in recording.faults if row.phase == "applied"]
-    disk_faults = {row.name for row in applied if _needs_disk_calls(recording, row.fault)}
-    any_effect = any(row.touched for row in recording.faults)
-    if not recording.info.sees_messages and applied and not any_effect and not disk_faults:
-        # The nodes may share their state in a way that no partition cuts, so we advise a crash instead. A disk fault
-        # has more exact advice, in MISSED_CALLS.
-        text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
-        yield CoverageGap("no-effect", text)
-        return
-
-    for name, rows in _rows_by_tried_fault(recording).items():
-        if not any(row.phase == "applied" for row in rows):
-            yield CoverageGap(f"not-started/{name}", _describe_missed_start(recording, rows))
-        elif why := _describe_missed_effect(recording, rows, needs_disk_calls=name in disk_faults):
-            yield CoverageGap(f"no-effect/{name}", why)
-
-
-def _rows_by_tried_fault(recording: Recording) -> dict[str, list[FaultRow]]:
-    """Return the rows of each fault by its name, without the disk faults that the report lists as not tried."""
-    not_tried = {event.fault for event in events_of(recording, NotTried)}
-    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
-    for row in recording.faults:
-        if isinstance(row.fault, Disk) and row.name in not_tried:
-            continue
-        rows_by_fault[row.name].append(row)
-    return rows_by_fault
-
-
-def _describe_missed_start(recording: Recording, rows: list[FaultRow]) -> str:
-    """Return why the fault of these rows never started, with advice unless the run was cut short."""
-    explained = [MissedStart(row.why, row.advice) for row in rows if row.phase == "never" and row.why]
-    missed = explained[0] if explained else MissedStart("its time did not come")
-    text = f'Fault "{rows[0].name}" did not start: {missed.why}.'
-    if not recording.complete:
-        return text
-    advice = missed.advice or "Change its time or target"
-    return f"{text} {advice}."
-
-
-def _describe_missed_effect(recording: Recording, rows: list[FaultRow], *, needs_disk_calls: bool) -> str | None:
-    """Return why a fault that started has tested nothing, or None if it had an effect or needs none."""
-    name, fault = rows[0].name, rows[0].fault
-    if why := _why_no_damage(recording, rows):
-        return f'Fault "{name}" damaged no file{why}.'
-    if any(row.touched for row in rows if row.phase == "healed"):
-        return None
-    if isinstance(fault, Disk) and needs_disk_calls:
-        return f'Fault "{name}" had no effect: {MISSED_CALLS[fault.mode]}.'
-    if _is_excused_from_effect(recording, rows):
-        return None
-    return f'Fault "{name}" had no effect: {_why_no_effect(recording, rows)}.'
-
-
-def _why_no_effect(recording: Recording, rows: list[FaultRow]) -> str:
-    """Return what was seen of a fault that started but touched nothing, with advice only if its kind has some."""
-    start_ns = next(row.time for row in rows if row.phase == "applied")
-    if was_chosen_before(recording, start_ns):
-        return "it met no open decision, because the value was chosen before it began"
-    if advice := rows[-1].why or rows[0].fault.advice_for_effect():
-        return f"it affected no node and no message. {advice}"
-    sent_count = sum(start_ns <= call.invoked.time <= rows[-1].time for call in calls_of(recording))
-    return f"it affected no node and no message, while clients sent {count_text(sent_count, 'operation')}"
-
-
-def _why_no_damage(recording: Recording, rows: list[FaultRow]) -> str:
-    """Return why a crash that should damage a file never did so, or "" in any other case.
-
-    The text continues the sentence 'Fault "..." damaged no file', so it begins with punctuation.
-    """
-    fault = rows[0].fault
-    occurrences = {row.occurrence for row in rows}
-    if not (isinstance(fault, Crash) and fault.damage):
-        return ""
-    if any(event.occurrence in occurrences for event in events_of(recording, FileDamaged)):
-        return ""
-    spared = next((event for event in events_of(recording, NoFileDamaged) if event.occurrence in occurrences), None)
-    if spared is None:
-        return ", because its node did not start again"
-    if spared.reason == "no-minority":
-        return (
-            f": with {spared.node}, more than a minority of the nodes would have been damaged in this run. "
-            "Name the same node in each `target`, or add nodes"
-        )
-    if fault.file != "*":
-        return f': no file of {spared.node} that matches "{fault.file}" had data. Correct `file`, or crash it later'
-    return f": {spared.node} had stored nothing in {{data}}. Let the program keep its files there, or crash it later"
-
-
-def _needs_disk_calls(recording: Recording, fault: Fault) -> bool:
-    """Return whether a fault has an effect only if its target uses the disk."""
-    return isinstance(fault, Disk) and (fault.mode == "slow" or recording.info.subject_kind != "pattern")
-
-
-def _is_excused_from_effect(recording: Recording, rows: list[FaultRow]) -> bool:
-    """Return whether it is acceptable that a fault had no effect on a user's system.
-
-    A crash may find its node still down from the previous one. A partition may separate nodes that exchange no
-    messages, as in a correct generator of unique IDs.
-    """
-    if recording.info.subject_kind == "pattern":
-        return False
-    if recording.info.setup.is_stepwise and rows[-1].met_no_traffic:
-        # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
-        # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
-        return not rows[0].fault.targets_certain_messages(rows[0])
-    applied = [row for row in rows if row.phase == "applied"]
-    if isinstance(rows[0].fault, Crash):
-        return any(nodes_down_at(recording, row.time) for row in applied)
-    return any(row.cuts for row in applied)
-
-
-# Operations that tested nothing.
 
 
 def _why_nothing_finished(recording: Recording) -> Iterator[CoverageGap]:

@@ -12,7 +12,7 @@ faults of one step act together, and so count as one cause.
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -87,23 +87,33 @@ def first_stale_read(recording: Recording) -> Miss | None:
     """Return the first stale read that no loss explains. After a loss, reads miss the lost writes too."""
     if visibility_of(recording).is_guess:
         return None
-    lost_since_ns = {loss.write.invoked.index: loss.read.ended_ns for loss in losses_of(recording)}
     losing_faults: list[FaultPeriod] = []
     for loss in main_losses(recording):
         if are_one_cause(recording, loss.candidates):  # A mere candidate explains nothing.
             losing_faults += loss.candidates
+    for write, read in _stale_reads(recording):
+        # A stepwise run waits for a recovery after each step, so only the step of the read can have made it stale.
+        since_ns = read.call.invoked.time if recording.info.setup.is_stepwise else write.call.ended_ns
+        candidates = _candidates(recording, since_ns, read.call)
+        if not any(fault in losing_faults for fault in candidates):
+            return Miss(write.call, read.call, candidates)
+    return None
+
+
+def _stale_reads(recording: Recording) -> Iterator[tuple[Write, Read]]:
+    """Yield each read that is the first to miss a write which is not yet proven lost, with the newest such write.
+
+    Only the first miss of a write counts. Later ones may meet other faults, which have not caused them.
+    """
+    loss_proven_ns = {loss.write.invoked.index: loss.read.ended_ns for loss in losses_of(recording)}
     missed_before: set[Write] = set()
     for read in visibility_of(recording).reads:
-        # Only the first miss of a write counts. Later ones may meet other faults, which have not caused them.
         new_misses = [write for write in read.missed if write not in missed_before]
         missed_before.update(new_misses)
-        if write := _newest_not_yet_lost(new_misses, read, lost_since_ns):
-            # A stepwise run waits for a recovery after each step, so only the step of the read can have made it stale.
-            since_ns = read.call.invoked.time if recording.info.setup.is_stepwise else write.ended_ns
-            candidates = _candidates(recording, since_ns, read.call)
-            if not any(fault in losing_faults for fault in candidates):
-                return Miss(write, read.call, candidates)
-    return None
+        for write in sorted(new_misses, key=attrgetter("ack_index"), reverse=True):
+            if read.call.ended_ns < loss_proven_ns.get(write.invocation_index, END_OF_TIME):
+                yield write, read
+                break
 
 
 def are_one_cause(recording: Recording, faults: Sequence[FaultPeriod]) -> bool:
@@ -135,6 +145,18 @@ class _Answer(NamedTuple):
     is_in_partition: bool
 
 
+class _Streak(NamedTuple):
+    """Reads in a row that miss a write."""
+
+    since_ns: int
+    """The last time before them at which the write, or a newer one, was there."""
+    misses: list[_Answer]
+
+    @property
+    def nodes(self) -> set[str]:
+        return {miss.call.node for miss in self.misses}
+
+
 def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
     """Return when a lost write was last there, and the read that shows that it is gone. None if no read missed it.
 
@@ -144,29 +166,30 @@ def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
         n2 reads 6    n1 reads 7    n1 reads 6    n2 reads 6    n1 reads 8
         stale         last there    |------- streak -------|    a newer write ends the streak, but undoes no loss
     """
+    streaks, holders = _follow_write(write, answers)
+    if not streaks:
+        return None
     readers = {answer.call.node for answer in answers}
+    last_streak = max(streaks, key=attrgetter("since_ns"))
+    streak = next((each for each in streaks if each.nodes == readers), last_streak)
+    # Without a proof, we know only that the write was gone at the end.
+    return streak.since_ns, _first_proof(streak.misses, holders, readers) or answers[-1].call
+
+
+def _follow_write(write: Write, answers: list[_Answer]) -> tuple[list[_Streak], set[str]]:
+    """Return the streaks since a read last returned the write, and the nodes that have acknowledged or returned it."""
     holders = {write.call.node}
-    last_present_ns = write.call.ended_ns
-    # The streaks of reads that miss the write. The key is the last time before the streak at which the write was there.
-    misses_by_start: dict[int, list[_Answer]] = {}
+    last_not_missed_ns = write.call.ended_ns
+    misses_since: dict[int, list[_Answer]] = {}
     for answer in answers:
         if write in answer.missed:
-            misses_by_start.setdefault(last_present_ns, []).append(answer)
+            misses_since.setdefault(last_not_missed_ns, []).append(answer)
             continue
-        last_present_ns = answer.call.invoked.time  # This read returned the write, or a newer write.
+        last_not_missed_ns = answer.call.invoked.time
         if write.value in answer.values:
             holders.add(answer.call.node)
-            misses_by_start.clear()  # The write still exists, so the earlier misses were only stale reads.
-    if not misses_by_start:
-        return None
-
-    since_ns = max(misses_by_start)
-    for start_ns, misses in misses_by_start.items():
-        if {miss.call.node for miss in misses} == readers:
-            since_ns = start_ns
-            break
-    # Without a proof, we know only that the write was gone at the end.
-    return since_ns, _first_proof(misses_by_start[since_ns], holders, readers) or answers[-1].call
+            misses_since.clear()  # The write still exists, so the earlier misses were only stale reads.
+    return [_Streak(since_ns, misses) for since_ns, misses in misses_since.items()], holders
 
 
 def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) -> Call | None:
@@ -181,17 +204,6 @@ def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) ->
         missing_nodes.add(miss.call.node)
         if missing_nodes == readers or (miss.call.node in holders and not miss.is_in_partition):
             return miss.call
-    return None
-
-
-def _newest_not_yet_lost(writes: list[Write], read: Read, lost_since_ns: dict[int, int]) -> Call | None:
-    """Return the newest of these writes whose loss was not yet proven when the read ended, or None.
-
-    `lost_since_ns` has the time at which each loss was proven, by the index of the write's invocation.
-    """
-    for write in sorted(writes, key=attrgetter("ack_index"), reverse=True):
-        if read.call.ended_ns < lost_since_ns.get(write.invocation_index, END_OF_TIME):
-            return write.call
     return None
 
 

@@ -1,19 +1,15 @@
 """Estimates between which values a metric of a disturbed run would have been on an idle machine.
 
-A busy machine disturbs a run in three ways, which `machine.py` describes:
+A busy machine makes messages arrive late, makes chaosctl send operations late, and causes *delays*, in which a process
+waits for a processor or the disk (`machine.py`). A delay can make a value look too good for its own length, and too bad
+for DELAY_COST times as long:
 
-- A *delay* is a time in which a process waited for a processor or the disk (`MachineBusy`).
-- *Lateness* is how much later than planned the messages arrived, on average (`MessagesLate`).
-- *Lag* is how much too late chaosctl sent operations (`RateNotKept`).
+    delay       ▓▓▓▓
+    too good    |--|                  The system may have failed here unseen.
+    too bad     |----------|- - -|    Queues drain. An outage that begins here counts in full.
 
-A delay can move a value in both directions. It *hides* its own length, and *harms* DELAY_COST times as much:
-
-    delay      ▓▓▓▓
-    hidden     |--|                  The system may have failed here unseen, so the value may be too good.
-    harmed     |----------|- - -|    Queues drain. An outage that begins here counts in full. The value may be too bad.
-
-For example, a delay of 0.1 s in a run of 10 s hides 1 % of it, and harms 3 %. An availability of 0.8 then stands for
-0.79 to 0.83. The metric's `unit` and `better` say how such times translate into its values.
+For example, after a delay of 0.1 s in a run of 10 s, an availability may be too good by 1 %, and too bad by 3 %. So 0.8
+stands for 0.79 to 0.83. The metric's `unit` and `better` say how such times translate into its values.
 """
 
 from math import ceil, inf
@@ -26,7 +22,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL, PhaseName
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
-from chaosctl.analysis.metrics.clients import LatencyP50, latency_percentile_ms
+from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percentile_ms
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.metric import Metric
 from chaosctl.analysis.metrics.outages import outages_of
@@ -42,7 +38,7 @@ MAX_HOPS = 10
 NS_PER_UNIT = {"s": NS_PER_S, "ms": NS_PER_MS}
 
 
-class _Effect(NamedTuple):
+class _Margin(NamedTuple):
     """How far the machine may have moved a value in one direction."""
 
     share: float
@@ -51,73 +47,89 @@ class _Effect(NamedTuple):
     """By how much a single duration, such as a latency or an outage, may have changed."""
 
 
+class _Margins(NamedTuple):
+    too_good: _Margin
+    too_bad: _Margin
+    slowdown: float
+    """The factor by which late messages may have slowed the whole system, on top of `too_bad`."""
+
+
 def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) -> tuple[float, float]:
     """Return the lowest and the highest value that the measured disturbance can explain."""
     value = measured.value
     assert value is not None, "a missing value has no range"
-    hidden, harmed = _effects(measured, recording)
-    stretch = 1 + _lateness_ns(recording) / FASTEST_LINK_NS  # Late messages slow the system by up to this factor.
-    are_messages_on_time = stretch == 1
+    margins = _margins(measured, recording)
+    too_good, too_bad, slowdown = margins
+    are_messages_on_time = slowdown == 1
 
-    # In general, `harmed` extends the range towards better values, and `hidden` towards worse ones.
     low, high = 0.0, inf  # If no case fits, the machine can explain any value.
     match metric.unit, metric.better:
         case "s" | "ms", "lower":
-            unit_ns = NS_PER_UNIT[metric.unit]
-            low, high = measured.bounds or (value, value)  # Some durations are only known to lie between two bounds.
-            low -= harmed.time_ns / unit_ns
-            high += hidden.time_ns / unit_ns
-            if isinstance(metric, LatencyP50):  # All other percentiles are its subclasses.
-                # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
-                selection = slice_of(measured)
-                if measured.is_lower_bound:  # A short delay can make an operation time out.
-                    low = 0
-                low = max(low, latency_percentile_ms(recording, selection, metric.percent - 100 * harmed.share))
-                high = min(high, latency_percentile_ms(recording, selection, metric.percent + 100 * hidden.share))
-            low /= stretch
+            # Some durations are only known to lie between two bounds.
+            shortest, longest = measured.bounds or (value, value)
+            low, high = _duration_range((shortest, longest), metric, measured, margins, recording)
         case "share", "higher":
-            low = value - hidden.share
-            high = min(1, value * stretch + harmed.share)
+            low = value - too_good.share
+            high = min(1, value * slowdown + too_bad.share)
         case "share", "lower":  # Late messages can cause every single conflict or stale read.
-            low = value - harmed.share if are_messages_on_time else 0
-            high = min(1, value + hidden.share)
+            low = value - too_bad.share if are_messages_on_time else 0
+            high = min(1, value + too_good.share)
         case "1/s", "higher":
-            low = value * (1 - hidden.share)
-            high = _extrapolated(value * stretch, harmed.share)
-        case "operations", _ if are_messages_on_time:  # Each harmed operation may have ended in another way.
-            # If 90 samples remain after a tenth was harmed, there may have been 100, so the count may be off by 10.
-            touched = _extrapolated(measured.samples, harmed.share) - measured.samples
+            low = value * (1 - too_good.share)
+            high = _extrapolated(value * slowdown, too_bad.share)
+        case "operations", _ if are_messages_on_time:  # Each touched operation may have ended in another way.
+            # If 90 samples remain after a tenth was touched, there may have been 100, so the count may be off by 10.
+            touched = _extrapolated(measured.samples, too_bad.share) - measured.samples
             low, high = value - touched, value + touched
         case _, "lower":  # A cost, such as elections. A delay can cause any number of elections, or hide one.
-            high = _extrapolated(value, hidden.share) + len(_hidden_spans(recording))
+            high = _extrapolated(value, too_good.share) + len(_too_good_spans(recording))
     return max(0, low), high
 
 
-def _effects(measured: MeasuredValue, recording: Recording) -> tuple[_Effect, _Effect]:
-    """Return the *hidden* effect, by which the value may be too good, and the *harmed*, by which it may be too bad."""
-    hidden, harmed = _hidden_spans(recording), _harmed_spans(recording)
-    lags = events_of(recording, RateNotKept)
-    lag_ns = sum(event.lag_ns for event in lags)
-    # We assume the worst case, in which all operations that were sent late lie in this slice.
-    lagged_share = sum(event.late for event in lags) / measured.samples
-    late_ns = MAX_HOPS * _lateness_ns(recording)
-    # If late messages use up a tenth of the timeout, we allow for a tenth of the operations to time out.
-    timed_out_share = late_ns / to_ns(recording.info.timeout)
+def _duration_range(
+    bounds: tuple[float, float], metric: Metric, measured: MeasuredValue, margins: _Margins, recording: Recording
+) -> tuple[float, float]:
+    too_good, too_bad, slowdown = margins
+    shortest, longest = bounds
+    low = shortest - too_bad.time_ns / NS_PER_UNIT[metric.unit]
+    high = longest + too_good.time_ns / NS_PER_UNIT[metric.unit]
+    if not isinstance(metric, LatencyPercentile):
+        return low / slowdown, high
 
-    # Operations lag because of the delays, so the larger of the two effects counts, and not their sum.
-    hidden_share = max(_share_within(hidden, measured, recording), lagged_share)
-    harmed_share = max(_share_within(harmed, measured, recording), DELAY_COST * lagged_share) + timed_out_share
-    # A duration looks too short only if delays hide its start or its end, so at most two delays count as hidden time.
-    # But every delay can make a duration longer, so all delays count as harmed time.
-    two_longest_ns = sum(sorted(end_ns - start_ns for start_ns, end_ns in hidden)[-2:])
-    return (
-        _Effect(min(1, hidden_share), max(two_longest_ns, lag_ns) + late_ns),
-        _Effect(min(1, harmed_share), max(total_length_ns(harmed), DELAY_COST * lag_ns)),
+    if measured.is_lower_bound:  # A short delay can make an operation time out.
+        low = 0
+    # A delay that touches 3 % of the answers moves the median by at most 3 percentiles, however long it is.
+    lowest_ms = latency_percentile_ms(recording, slice_of(measured), metric.percent - 100 * too_bad.share)
+    highest_ms = latency_percentile_ms(recording, slice_of(measured), metric.percent + 100 * too_good.share)
+    return max(low, lowest_ms) / slowdown, min(high, highest_ms)
+
+
+def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
+    late_sends = events_of(recording, RateNotKept)
+    send_lag_ns = sum(event.lag_ns for event in late_sends)
+    # We assume the worst case, in which all operations that were sent late lie in this slice.
+    sent_late_share = sum(event.late for event in late_sends) / measured.samples
+
+    extra_per_message_ns = sum(event.mean_ns for event in events_of(recording, MessagesLate))
+    extra_per_operation_ns = MAX_HOPS * extra_per_message_ns
+    # If late messages use up a tenth of the timeout, we allow for a tenth of the operations to time out.
+    timed_out_share = extra_per_operation_ns / to_ns(recording.info.timeout)
+
+    # Operations are sent late because of the delays, so the larger of the two effects counts, and not their sum.
+    good_spans, bad_spans = _too_good_spans(recording), _too_bad_spans(recording)
+    good_share = max(_share_within(good_spans, measured, recording), sent_late_share)
+    bad_share = max(_share_within(bad_spans, measured, recording), DELAY_COST * sent_late_share) + timed_out_share
+    # Every delay can make a duration longer, but only the two that hide its start and its end can make it look shorter.
+    two_longest_ns = sum(sorted(end_ns - start_ns for start_ns, end_ns in good_spans)[-2:])
+    return _Margins(
+        too_good=_Margin(min(1, good_share), max(two_longest_ns, send_lag_ns) + extra_per_operation_ns),
+        too_bad=_Margin(min(1, bad_share), max(total_length_ns(bad_spans), DELAY_COST * send_lag_ns)),
+        slowdown=1 + extra_per_message_ns / FASTEST_LINK_NS,
     )
 
 
 @cached_per_recording
-def _hidden_spans(recording: Recording) -> list[Span]:
+def _too_good_spans(recording: Recording) -> list[Span]:
     """Return the delays that may have made the system look better than it is.
 
     A delay that lets no timeout expire only postpones work. That helps an operation only if it is postponed past the
@@ -129,7 +141,7 @@ def _hidden_spans(recording: Recording) -> list[Span]:
     changes += [(call.due_ns, call.ended_ns + 1) for call in workload_calls(recording) if not call.is_in_time]
     changes = merge_spans(changes)
 
-    hidden = []
+    spans = []
     for event in events_of(recording, MachineBusy):
         for start_ns, length_ns in event.delays:
             is_timeout_known = bool(event.timeout_key)
@@ -138,12 +150,12 @@ def _hidden_spans(recording: Recording) -> list[Span]:
             # A short delay counts only near a change: from one length before the delay to the end of its harm.
             surroundings = (round(start_ns - length_ns), round(start_ns + DELAY_COST * length_ns))
             if not is_short or overlapping_spans(changes, surroundings):
-                hidden.append((round(start_ns), round(start_ns + length_ns)))
-    return merge_spans(hidden)
+                spans.append((round(start_ns), round(start_ns + length_ns)))
+    return merge_spans(spans)
 
 
 @cached_per_recording
-def _harmed_spans(recording: Recording) -> list[Span]:
+def _too_bad_spans(recording: Recording) -> list[Span]:
     """Return the times in which delays may have made the system look worse, with the outages that began in them."""
     delays = [delay for event in events_of(recording, MachineBusy) for delay in event.delays]
     spans = disturbed_spans(delays)
@@ -162,7 +174,7 @@ def _harmed_spans(recording: Recording) -> list[Span]:
         under_way_ns = _slowest_answer_ns(recording, selection)
         outages += [
             outage.span
-            for outage in outages_of(recording).select(selection)
+            for outage in outages_of(recording).counted_for_slice(selection)
             if outage.seconds and overlapping_spans(spans, (outage.start_ns, outage.start_ns + under_way_ns))
         ]
     return merge_spans([*spans, *outages])
@@ -198,10 +210,6 @@ def _slowest_answer_ns(recording: Recording, selection: Slice) -> int:
 def slice_of(measured: MeasuredValue) -> Slice:
     """Return the operations that a value covers."""
     return Slice(cast("PhaseName", measured.phase), measured.side, measured.f, measured.node, measured.region)
-
-
-def _lateness_ns(recording: Recording) -> float:
-    return sum(event.mean_ns for event in events_of(recording, MessagesLate))
 
 
 def _extrapolated(amount: float, missing_share: float) -> float:

@@ -22,8 +22,8 @@ from chaosctl.analysis.history.files.findings import Evidence, ThresholdResult
 from chaosctl.analysis.history.phases import AFTER, ALL, FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
-from chaosctl.analysis.metrics import load
-from chaosctl.analysis.metrics.clients import LatencyP50
+from chaosctl.analysis.metrics import load as load_metric
+from chaosctl.analysis.metrics.clients import LatencyPercentile
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.metrics.demand import Demand, Slice, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
@@ -48,7 +48,7 @@ class _Missed(NamedTuple):
 
 def explain_missed(threshold: ThresholdResult, selection: Slice, recording: Recording) -> list[Evidence]:
     """Return a summary, and then a sentence for each way in which the operations ended, the most frequent first."""
-    find = _FINDERS.get(threshold.metric)
+    find = _finder_for(threshold)
     missed = find(threshold, selection, recording) if find else None
     if missed is None or not missed.calls:
         return []
@@ -58,43 +58,63 @@ def explain_missed(threshold: ThresholdResult, selection: Slice, recording: Reco
     has_other_clients = not selection.node and any(route.node not in homes for route in demand.calls_by_route)
     only = f", only at clients of {_names(homes)}" if has_other_clients else ""
 
-    by_ending: defaultdict[str, list[Call]] = defaultdict(list)
+    by_outcome: defaultdict[str, list[Call]] = defaultdict(list)
     for call in sorted(missed.calls, key=lambda call: call.due_ns):
-        by_ending[_ending(call, demand)].append(call)
-    endings = sorted(by_ending, key=lambda ending: -len(by_ending[ending]))
-    groups = [_describe_group(ending, by_ending[ending], demand) for ending in endings[:MAX_GROUPS]]
+        by_outcome[_outcome_text(call, demand)].append(call)
+    outcomes = sorted(by_outcome, key=lambda outcome: -len(by_outcome[outcome]))
+    groups = [_describe_group(outcome, by_outcome[outcome], demand) for outcome in outcomes[:MAX_GROUPS]]
     return [Evidence(f"{missed.claim}{only}."), *groups]
 
 
-# Which operations missed the threshold. `_FINDERS` names the function for each metric. A function returns None if
-# operations cannot explain the miss, as when the system did too well.
+# Which operations missed the threshold.
+
+_Finder = Callable[[ThresholdResult, Slice, Recording], _Missed | None]
 
 
-def _unserved(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
-    if _is_too_high(threshold):
-        return None
+def _finder_for(threshold: ThresholdResult) -> _Finder | None:
+    """Return the function that finds the operations, or None if the metric has none or the system did too well."""
+    when_too_high: dict[str, _Finder] = {
+        "latency-p50": _slow,
+        "latency-p95": _slow,
+        "latency-p99": _slow,
+        "latency-max": _slow,
+        "operations": _of_type,
+        "downtime": _of_longest_outage,
+        "recovery-time": _after_faults,
+        "stale-reads": _stale,
+        "lost-writes": _lost,
+    }
+    when_too_low: dict[str, _Finder] = {"availability": _unserved, "throughput": _unserved}
+    if threshold.type == "ok":
+        when_too_low["operations"] = _unserved
+
+    is_too_high = threshold.value is not None and threshold.max is not None and threshold.value >= threshold.max
+    finders = when_too_high if is_too_high else when_too_low
+    return finders.get(threshold.metric)
+
+
+def _unserved(_threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     samples = demand_of(recording).by_slice.get(selection, [])
     calls = _distinct([sample.call for sample in samples if not sample.is_available(selection)])
     return _Missed(calls, f"{_share(calls, selection, recording)} got no answer in time")
 
 
 def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
-    metric = load(threshold.metric)
-    assert isinstance(metric, LatencyP50), "only a percentile has slow operations"
+    metric = load_metric(threshold.metric)
+    assert isinstance(metric, LatencyPercentile), "only a percentile has slow operations"
+    assert threshold.max is not None, "the latency was too high"
     percentile = latencies_by_slice(recording)[selection].percentile(metric.percent)
-    if percentile is None or threshold.max is None or not _is_too_high(threshold):
+    if percentile is None:
         return None
     is_weighted = recording.info.load.is_closed_loop
     answers = [sample.call for sample in demand_of(recording).by_slice[selection] if sample.call.is_answered]
-    calls = [call for call in _distinct(answers) + percentile.counted if waited_ns(call) > threshold.max * NS_PER_MS]
+    timeouts_and_errors = percentile.counted
+    calls = [call for call in _distinct(answers) + timeouts_and_errors if waited_ns(call) > threshold.max * NS_PER_MS]
     claim = f"{_share(calls, selection, recording)} took longer than {threshold.max:g} ms"
     return _Missed(calls, f"Without a rate, an operation weighs as much as it took. {claim}" if is_weighted else claim)
 
 
-def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
-    """Return the operations of a type that was too frequent, or the unserved ones if too few succeeded."""
-    if not _is_too_high(threshold):
-        return _unserved(threshold, selection, recording) if threshold.type == "ok" else None
+def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     demand = demand_of(recording)
     # Unlike a share, the count for the whole run includes the grace period.
     slices = [selection, selection._replace(phase=AFTER)] if selection.phase == ALL else [selection]
@@ -104,24 +124,29 @@ def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording)
     return _Missed(calls, f'{len(calls)} of {count_text(len(due), "operation")} ended as "{threshold.type}"')
 
 
-def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
-    longest = max(outages_of(recording).select(selection, threshold.fault or ""), key=lambda gap: gap.seconds)
+def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
+    outages = outages_of(recording)
+    if threshold.fault:
+        counted = outages.counted_for_fault_name(threshold.fault)
+    else:
+        counted = outages.counted_for_slice(selection)
+    longest = max(counted, key=lambda outage: outage.seconds)
     calls = [call for call in longest.missed if call.due_ns <= longest.end_ns and longest.start_ns <= call.ended_ns]
     noun = f"{longest.f} operation" if longest.f else "operation"
     claim = f"In the longest outage, {count_text(len(calls), noun)} failed or waited"
-    return _Missed(calls, claim) if _is_too_high(threshold) else None
+    return _Missed(calls, claim)
 
 
-def _after_faults(threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed | None:
+def _after_faults(_threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed:
     missed = []
     for gap in recoveries_of(recording):
         missed += [call for call in gap.missed if call.due_ns >= gap.start_ns]
     calls = _distinct(missed)
     claim = f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung"
-    return _Missed(calls, claim) if _is_too_high(threshold) else None
+    return _Missed(calls, claim)
 
 
-def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     observed = Observed(recording)
     calls = []
     for call, is_stale in checked_reads(recording):
@@ -129,35 +154,16 @@ def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -
         if is_stale and is_on_side and selection.phase in observed.phases_at(call.invoked.time):
             calls.append(call)
     claim = f"{len(calls)} of {count_text(threshold.samples, 'read')} missed an acknowledged write"
-    return _Missed(calls, claim) if _is_too_high(threshold) else None
+    return _Missed(calls, claim)
 
 
-def _lost(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
+def _lost(_threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     phases = demand_of(recording).phases
     writes = lost_writes(recording).writes
     indexes = {write.row_index for write in writes if selection.phase in (ALL, phases.phase_at(write.time_ns))}
     calls = [call for call in calls_of(recording) if any(row.index in indexes for row in call.rows)]
     claim = f"The system lost what {count_text(len(calls), 'operation')} had written"
-    return _Missed(calls, claim) if _is_too_high(threshold) else None
-
-
-_FINDERS: dict[str, Callable[[ThresholdResult, Slice, Recording], _Missed | None]] = {
-    "availability": _unserved,
-    "throughput": _unserved,
-    "latency-p50": _slow,
-    "latency-p95": _slow,
-    "latency-p99": _slow,
-    "latency-max": _slow,
-    "operations": _of_type,
-    "downtime": _of_longest_outage,
-    "recovery-time": _after_faults,
-    "stale-reads": _stale,
-    "lost-writes": _lost,
-}
-
-
-def _is_too_high(threshold: ThresholdResult) -> bool:
-    return threshold.value is not None and threshold.max is not None and threshold.value >= threshold.max
+    return _Missed(calls, claim)
 
 
 def _distinct(calls: Sequence[Call]) -> list[Call]:
@@ -173,7 +179,7 @@ def _share(calls: Sequence[Call], selection: Slice, recording: Recording) -> str
 # What those operations have in common.
 
 
-def _ending(call: Call, demand: Demand) -> str:
+def _outcome_text(call: Call, demand: Demand) -> str:
     """Return how an operation ended, in words that fit one operation as well as several."""
     if call.error == NOT_SENT:
         detail = call.last.error[-1] if call.last.error else ""
@@ -190,19 +196,19 @@ def _ending(call: Call, demand: Demand) -> str:
     return "got an answer"
 
 
-def _describe_group(ending: str, calls: Sequence[Call], demand: Demand) -> Evidence:
+def _describe_group(outcome: str, calls: Sequence[Call], demand: Demand) -> Evidence:
     """Describe a group of operations that ended alike, and cite the middle operation as an example.
 
-    `ending` says how they ended, such as "timed out". `calls` must be in the order in which they were due.
+    `outcome` says how they ended, such as "timed out". `calls` must be in the order in which they were due.
     """
     homes = {call.home for call in calls}
     whom = _describe_asked_nodes(calls, demand.phases.faults)
     first, last = time_text(calls[0].due_ns), time_text(calls[-1].due_ns)
     when = at_time(calls[0].due_ns) if first == last else f"from {first} to {last}"
     if calls[0].is_answered:
-        ending += f", in up to {max(call.latency_ns for call in calls) / NS_PER_MS:.0f} ms"
+        outcome += f", in up to {max(call.latency_ns for call in calls) / NS_PER_MS:.0f} ms"
     verb = "were to ask" if calls[0].error == NOT_SENT else "asked"
-    text = f"{len(calls)} {ending}: clients of {_names(homes)} {verb} {whom} {when}."
+    text = f"{len(calls)} {outcome}: clients of {_names(homes)} {verb} {whom} {when}."
     typical = calls[len(calls) // 2]  # The first is often a special case, which the fault caught under way.
     return Evidence(text, operations=(typical.invoked.index,))
 

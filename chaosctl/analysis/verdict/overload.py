@@ -4,14 +4,16 @@ Such a run cannot pass, because checks pass easily while little is served. The o
 because every system has a limit. A missed threshold can still fail the run, but only if the experiment file has chosen
 the load, because chaosctl's default rate must not decide a verdict.
 
-There are two ways to see an overload. The first is the recorded queue of a simulated node (`history/overloads.py`). An
-experiment may overload such a node on purpose, and can still pass if the system recovers while clients send.
+Which signs of an overload count depends on the run:
 
-The second way is to look for answers that are late without any fault. Queues take time to grow, so the short window of
-`steady_state.py` may not show such answers. Here all *calm* times count: the time before the first fault, and in a
-stepwise run the time from each recovery to the next fault. We use this way for a service, of which chaosctl sees only
-the answers. At the default rate we use it for every subject, because the limit may be a disk, a link or a lock, whose
-queues are not recorded.
+    sign                                            counts                                  asked by
+    a recorded queue, until the load ends           always                                  `why_overloaded`
+    any recorded queue, a backlog, lock conflicts   at the default rate                     `why_overloaded`
+    late answers without any fault                  at the default rate, or for a service   `why_not_served_when_calm`
+
+Only the queue of a simulated node is recorded (`history/overloads.py`). An experiment may fill it on purpose, and can
+still pass if the system recovers while clients send. The limit of a disk, a link, a lock or a service shows only in the
+answers.
 """
 
 from collections import Counter
@@ -25,7 +27,6 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
-from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, round_rate
@@ -71,12 +72,40 @@ class OverloadReason(NamedTuple):
 def why_overloaded(recording: Recording) -> OverloadReason | None:
     """Return which simulated node was still overloaded when the load ended, or how the default rate was too high."""
     overloads = overloads_of(recording)
-    if not overloads or not overloads[0].is_lasting:
-        return _why_default_rate_is_too_high(recording) if recording.info.load.default_rate else None
-    advice = capacity_advice(recording)
-    if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
-        advice += " To give it more time to recover, raise `grace`."
-    return OverloadReason(describe_overloads(recording), advice)
+    if overloads and overloads[0].is_lasting:
+        advice = capacity_advice(recording)
+        if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
+            advice += " To give it more time to recover, raise `grace`."
+        return OverloadReason(describe_overloads(recording), advice)
+
+    has_default_rate = bool(recording.info.load.default_rate)
+    if not has_default_rate:
+        return None
+    if overloads:  # Even one that has ended counts, because nobody caused it on purpose.
+        return OverloadReason(describe_overloads(recording), capacity_advice(recording))
+    calm_calls = _calm_calls(recording)
+    if reason := describe_backlog(recording) or _describe_lock_conflicts(recording, calm_calls):
+        return OverloadReason(reason, rate_advice(recording))
+    if not any(call.is_answered for call in calm_calls):
+        return None  # A lower rate would not help, and `coverage.py` finds a better explanation.
+    return why_not_served_when_calm(recording)
+
+
+def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
+    """Return why a service, or any subject at the default rate, did not serve its load without a fault, or None.
+
+    Queues take time to grow, so `steady_state.py` asks this besides looking at its own short window. Here all *calm*
+    times count: the time before the first fault, and in a stepwise run the time from each recovery to the next fault.
+    """
+    info = recording.info
+    if info.setup.is_lossy or info.load.is_scripted:
+        return None
+    if info.subject_kind != "service" and not info.load.default_rate:
+        return None
+    return _why_calm_calls_failed(recording) or _why_scenario_failed(recording)
+
+
+# The signs of an overload. Each function returns "" or None if its sign is absent.
 
 
 def describe_overloads(recording: Recording) -> str:
@@ -98,25 +127,6 @@ def describe_overloads(recording: Recording) -> str:
     return f"{text} Also overloaded: {', '.join(others)}." if others else text
 
 
-# Overloads that only the answers show.
-
-
-def _why_default_rate_is_too_high(recording: Recording) -> OverloadReason | None:
-    # At the default rate, even an overload that has ended counts, because nobody caused it on purpose.
-    if overload := describe_overloads(recording):
-        return OverloadReason(overload, capacity_advice(recording))
-    if backlog := describe_backlog(recording):
-        return OverloadReason(backlog, rate_advice(recording))
-    calls = _calm_calls(recording)
-    conflicts = len(calls) - len(without_lock_conflicts(recording, calls))
-    if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calls)):
-        return OverloadReason(
-            f"Without any fault, {conflicts} of {len(calls)} operations got no lock.", rate_advice(recording)
-        )
-    # If nothing was answered, a lower rate would not help, and `coverage.py` finds a better explanation.
-    return why_not_served_when_calm(recording) if any(call.is_answered for call in calls) else None
-
-
 def describe_backlog(recording: Recording) -> str:
     """Return a sentence if operations piled up in a queue, or else "".
 
@@ -125,7 +135,7 @@ def describe_backlog(recording: Recording) -> str:
     """
     calls = workload_calls(recording)
     fastest_ns = _fastest_ns(recording)
-    _, fault_ns = _calm_spans(recording)[0]
+    fault_ns = _next_fault_ns(recording, since_ns=0)
     early = [call for call in calls if call.due_ns < fault_ns and call.invoked.f in fastest_ns]
     stuck_count = 0
     for call in early:
@@ -148,39 +158,6 @@ def describe_backlog(recording: Recording) -> str:
     return ""
 
 
-def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
-    """Return why the system did not serve its load in the calm times, or None if it did.
-
-    This applies only to a service, or to any subject at the default rate. It does not apply to a scripted load, or to a
-    network that always loses messages.
-    """
-    info = recording.info
-    is_service = not info.sees_messages
-    if not (is_service or info.load.default_rate) or info.setup.is_lossy or info.load.is_scripted:
-        return None
-    calls = _calm_calls(recording)
-    if len(calls) >= MIN_CALLS:
-        unserved = [call for call in calls if not call.is_in_time]
-        summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
-        # An unserved operation that has an answer got it after the timeout.
-        late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
-        if late_count > MAX_LATE_SHARE * len(calls):
-            return OverloadReason(f"{summary} in time.", rate_advice(recording))
-        # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
-        if is_service and _best_availability(calls) < MIN_AVAILABILITY:
-            failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-            return OverloadReason(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
-
-    _, first_fault_ns = _calm_spans(recording)[0]
-    # Under load, clients run iterations of the user's scenario.
-    for iteration in events_of(recording, IterationFailed):
-        if iteration.time < first_fault_ns:
-            return OverloadReason(
-                f"Under load, the scenario failed without any fault ({iteration.why}).", rate_advice(recording)
-            )
-    return None
-
-
 def _is_slowing_down(calls: list[Call]) -> bool:
     """Return whether latencies rise along a straight line, as in a growing queue. A fault makes them jump instead."""
     times_ns = [call.due_ns for call in calls]
@@ -193,8 +170,47 @@ def _is_slowing_down(calls: list[Call]) -> bool:
     return is_straight and linear_regression(times_ns, waits_ns).slope > MIN_GROWTH
 
 
+def _describe_lock_conflicts(recording: Recording, calm_calls: list[Call]) -> str:
+    conflicts = len(calm_calls) - len(without_lock_conflicts(recording, calm_calls))
+    if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calm_calls)):
+        return f"Without any fault, {conflicts} of {len(calm_calls)} operations got no lock."
+    return ""
+
+
+def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
+    calls = _calm_calls(recording)
+    if len(calls) < MIN_CALLS:
+        return None
+    unserved = [call for call in calls if not call.is_in_time]
+    summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
+    # An unserved operation that has an answer got it after the timeout.
+    late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
+    if late_count > MAX_LATE_SHARE * len(calls):
+        return OverloadReason(f"{summary} in time.", rate_advice(recording))
+    # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
+    if recording.info.subject_kind == "service" and _best_availability(calls) < MIN_AVAILABILITY:
+        failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
+        return OverloadReason(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
+    return None
+
+
+def _why_scenario_failed(recording: Recording) -> OverloadReason | None:
+    first_fault_ns = _next_fault_ns(recording, since_ns=0)
+    # Under load, clients run iterations of the user's scenario.
+    for iteration in events_of(recording, IterationFailed):
+        if iteration.time < first_fault_ns:
+            return OverloadReason(
+                f"Under load, the scenario failed without any fault ({iteration.why}).", rate_advice(recording)
+            )
+    return None
+
+
+# What the signs are read from.
+
+
 def _calm_calls(recording: Recording) -> list[Call]:
-    spans = _calm_spans(recording)
+    recoveries_ns = [step.time for step in events_of(recording, StepEnded) if step.has_recovered]
+    spans = [(start_ns, _next_fault_ns(recording, start_ns)) for start_ns in (0, *recoveries_ns)]
     calm = []
     for call in workload_calls(recording):
         if any(start_ns <= call.due_ns and call.ended_ns < end_ns for start_ns, end_ns in spans):
@@ -202,15 +218,10 @@ def _calm_calls(recording: Recording) -> list[Call]:
     return calm
 
 
-def _calm_spans(recording: Recording) -> list[Span]:
-    """Return the calm times in order. The first span always lasts from time 0 to the first fault."""
-    fault_starts_ns = [row.onset_ns for row in recording.faults if row.phase == "applied"]
-    recoveries_ns = [step.time for step in events_of(recording, StepEnded) if step.has_recovered]
-    spans = []
-    for start_ns in (0, *recoveries_ns):
-        next_fault_ns = min((time_ns for time_ns in fault_starts_ns if time_ns >= start_ns), default=END_OF_TIME)
-        spans.append((start_ns, next_fault_ns))
-    return spans
+def _next_fault_ns(recording: Recording, since_ns: int) -> int:
+    """Return when the first fault from this time on begins, or END_OF_TIME."""
+    starts_ns = [row.onset_ns for row in recording.faults if row.phase == "applied"]
+    return min((start_ns for start_ns in starts_ns if start_ns >= since_ns), default=END_OF_TIME)
 
 
 def _best_availability(calls: list[Call]) -> float:
@@ -229,6 +240,9 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
             latency_ns = call.elapsed_ns - call.last.waited
             fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))
     return fastest_ns
+
+
+# What to change.
 
 
 def rate_advice(recording: Recording) -> str:

@@ -25,7 +25,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import ORDINARY_REFUSALS
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import has_ended_trial
-from chaosctl.analysis.metrics.gaps import MIN_STREAKS
+from chaosctl.analysis.metrics.chance import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
 from chaosctl.analysis.verdict.overload import (
     describe_backlog,

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
 from chaosctl.applications.oracle.next_step import NothingWrong, next_step
-from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, Change, FirstAttempt, Observation, Trial
+from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, FirstAttempt, Observation, Trial
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.requests.relay import Reply
 

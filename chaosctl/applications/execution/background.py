@@ -1,14 +1,13 @@
 """Learns what an application does by itself, so that this *background* is not mistaken for the work of a request.
 
-For example, a worker polls a table of jobs once a second, and a timer deletes old sessions once a minute. A commit that
-such a timer sends is called a *tick*.
+The test is to send nothing, and see what happens anyway. One such period is a *watch*. If it shows a worker that polls
+for jobs and writes a heartbeat once a second, we learn three things, and store each where it is needed:
 
-The test is always the same: send nothing, and see what happens anyway. One such period is a *watch*. The first watch is
-short, and misses slow timers. So if a commit without any request's ID turns up later, in a reference run or a trial, it
-is a possible tick, and a longer watch tests whether it comes again.
+    waits ignore "worker -> db: SELECT jobs"                  client.background_kinds
+    comparisons ignore the heartbeat                          the record `WarmUp`
+    work is over only after 1.5 s of silence                  harness.work_pause_ns
 
-Messages are compared by their *kind*, which is a label on a link, such as "worker -> db: SELECT jobs". The background
-also sets the *work pause*: how long the application must be silent before the work of a request counts as over.
+The first watch is short. `slow_timers.py` finds the timers that it misses.
 """
 
 from collections import Counter, defaultdict
@@ -18,8 +17,7 @@ from typing import NamedTuple
 
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
-from chaosctl.applications.records.trials import Change
-from chaosctl.applications.reference.behavior import is_among, tables_among
+from chaosctl.applications.records.changes import Change
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -35,14 +33,11 @@ MAX_DRAIN_NS = 180 * NS_PER_S
 DRAINED_AFTER_WATCHES = 2
 """A table counts as worked off if it was not drained any further in this many watches in a row."""
 
-MAX_PERIOD_NS = 65 * NS_PER_S
-"""How long the next tick of a timer is waited for at most. Many run once a minute."""
-
 PAUSE_FACTOR = 1.5
 """A silence counts as the end of the work if it is this much longer than any that was seen during work."""
 
 
-class IdleActivity(NamedTuple):
+class IdleWatch(NamedTuple):
     """What happened while no request was sent."""
 
     messages: list[LabelledMessage]
@@ -56,13 +51,25 @@ class IdleActivity(NamedTuple):
         return any(message.ids and message.commits for message in self.messages)
 
     @property
+    def changed_tables(self) -> set[str]:
+        """The tables and keys that have changed, except for keys that expire."""
+        return {change.table for change in self.changes if not change.expires}
+
+    @property
     def drained_tables(self) -> set[str]:
         """The tables that have lost rows and gained none, which cannot go on for ever."""
         filled = {each.table for each in self.changes if each.verb == "new"}
         return {each.table for each in self.changes if (each.store, each.verb) == ("table", "gone")} - filled
 
 
-class Idle(NamedTuple):
+class _SettledWatch(NamedTuple):
+    """A watch from after the work of earlier requests, and whether we had to wait for such work."""
+
+    watch: IdleWatch
+    had_late_work: bool
+
+
+class KnownBackground(NamedTuple):
     """What one instance of the application has learned about the background, for other instances to `adopt`."""
 
     kinds: set[MessageKind]
@@ -78,144 +85,37 @@ class Background:
     """Learns the background: the messages that the client ignores, and the changes that comparisons ignore."""
 
     def __init__(self, harness: Harness) -> None:
-        self.polls: defaultdict[str, set[MessageKind]] = defaultdict(set)
+        self.polls_by_node: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
-        self.no_ticks: set[MessageKind] = set()
-        """The possible ticks that did not come again during a watch, on this instance or on another instance."""
-        self._tested: set[MessageKind] = set()
-        self._is_idle_at_once = False
+        self._was_idle_at_once = False
+        """Whether `watch_first` has met no late work."""
         self._harness = harness
         self._client = harness.client
         self._clock = harness.client.clock
         self._warm_up = harness.reference.warm_up
 
-    async def watch_first(self) -> None:
-        """Learn the polls and the fast timers, and how long work may pause. Raises RunError."""
-        harness, client = self._harness, self._client
-        watch = await self._watch_after_work()
-        if harness.watcher.error:
-            raise RunError(harness.watcher.error)
-        self._learn(watch)
-        calls = Counter((each.source, client.kind_of(each)) for each in watch.messages if not each.is_answer)
-        for (node, kind), count in calls.items():
-            if count > 1:
-                self.polls[node].add(kind)
-        self._learn_pause(round(PAUSE_FACTOR * self._poll_pause_ns(watch.messages)))
-
-    def for_other_instances(self) -> Idle | None:
-        """Return what other instances may adopt, or None if each instance must watch for itself.
-
-        An instance needs its own watch to see which of its replicas leads. It also needs the watch if the application
-        was not idle at once, because the watch then waits for the late work.
-        """
-        has_replicas = any(len(nodes) > 1 for nodes in self._client.system.replicas().values())
-        if has_replicas or not self._is_idle_at_once:
-            return None
-        warm_up = self._warm_up
-        pause_ns = self._harness.work_pause_ns
-        return Idle(self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns)
-
-    async def adopt(self, idle: Idle) -> bool:
-        """Take over what another instance has learned, and return whether that was possible.
-
-        We first watch this instance for one round of polls. If anything unknown happens, nothing is taken over.
-        """
-        await self._clock.sleep(MIN_WORK_PAUSE_NS)
-        watch = await self.watch_for(set(), idle.work_pause_ns)
-        has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
-        has_new_table = not {each.table for each in watch.changes} <= {each.table for each in idle.changes}
-        if self._harness.watcher.error or watch.has_work or has_new_kind or has_new_table:
-            return False
-        self._client.background_kinds |= idle.kinds
-        self._warm_up.idle_changes += idle.changes
-        self._warm_up.idle_stamped = idle.stamped
-        self._warm_up.polled = idle.polled
-        self._learn(watch)
-        self._learn_pause(idle.work_pause_ns)
-        return True
-
-    def _learn_pause(self, least_ns: int) -> None:
-        """Raise the work pause to `least_ns`, and above the longest silence that we have seen during work."""
-        seen_ns = round(PAUSE_FACTOR * self._longest_silence_in_work_ns())
-        self._harness.work_pause_ns = max(self._harness.work_pause_ns, least_ns, seen_ns)
-        self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
-
-    def possible_ticks(self, messages: list[LabelledMessage]) -> dict[MessageKind, set[str]]:
-        """Return the kinds of commits that a timer may have sent, each with the tables, keys or stubs that it writes.
-
-        These are the commits that carry no request's ID, and are not yet known as background.
-        """
-        client = self._client
-        # A COMMIT names no table, so we collect the writes of each transaction up to there.
-        written: defaultdict[tuple[int, int], set[str]] = defaultdict(set)
-        ticks: dict[MessageKind, set[str]] = {}
-        for message in messages:
-            transaction = message.connection, message.exchange
-            written[transaction].update(map(client.name_of, message.writes))
-            if message.commits and not (message.is_answer or message.ids or client.is_background(message)):
-                kind = client.kind_of(message)
-                names = written[transaction] or {kind.dest}  # A call to a stub is known by the name of the stub.
-                ticks.setdefault(kind, set()).update(names)
-        return ticks
-
-    def untested_ticks(self, wrong_tables: list[str]) -> set[MessageKind]:
-        """Return the possible ticks that could explain the current trial's wrong tables, and are not yet tested.
-
-        Such a tick writes to one of `wrong_tables`, and to nothing that a request usually writes to.
-        """
-        used: set[str] = set()
-        for message in self._warm_up.all_messages():
-            used.update(message.writes)
-            used.add(message.dest)
-        ticks = set()
-        for kind, written in self.possible_ticks(self._client.messages_since(0)).items():
-            if used.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables):
-                ticks.add(kind)
-        return ticks - (self._tested | self.no_ticks)
-
-    async def test_ticks(self, ticks: set[MessageKind]) -> None:
-        """Learn the ticks that come again without a request. The programs must not have met a fault."""
-        self._tested |= ticks
-        # A timer that has already ticked cannot have a longer period than its program has been running, so the length
-        # of the run so far bounds the wait.
-        timeout_ns = min(MAX_PERIOD_NS, round(PAUSE_FACTOR * self._clock.now_ns()))
-        usual = {MessageKind(each.source, each.dest, each.label) for each in self._warm_up.all_messages()}
-        watch = await self.watch_for(ticks, timeout_ns)
-        self.learn_timers(watch, ticks, usual)
-        self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
-
-    async def watch_for(self, kinds: set[MessageKind], timeout_ns: int) -> IdleActivity:
-        """Watch until each of these kinds has come, or until the timeout. Without kinds, watch for the whole time."""
-        harness, client = self._harness, self._client
-        await harness.watcher.begin(set())
+    async def watch(self, length_ns: int) -> IdleWatch:
+        await self._harness.watcher.begin(set())
         since_ns = self._clock.now_ns()
-        if kinds:
-            await client.wait_for_messages(since_ns, list(kinds), timeout_ns)
-            await client.wait_for_quiet()
-        else:
-            await self._clock.sleep(timeout_ns)
+        await self._clock.sleep(length_ns)
+        return await self._end_watch(since_ns)
+
+    async def watch_until(self, kinds: set[MessageKind], timeout_ns: int) -> IdleWatch:
+        """Watch until a message of each of these kinds has come."""
+        await self._harness.watcher.begin(set())
+        since_ns = self._clock.now_ns()
+        await self._client.wait_for_messages(since_ns, list(kinds), timeout_ns)
+        await self._client.wait_for_quiet()
+        return await self._end_watch(since_ns)
+
+    async def _end_watch(self, since_ns: int) -> IdleWatch:
+        harness, client = self._harness, self._client
         changes = harness.redactor.redact(await harness.watcher.read())
         unchanged = harness.watcher.table_names() - {each.table for each in changes}
         stamped = {table for table, _path in harness.watcher.new_times_s() if table in unchanged}
-        return IdleActivity(client.messages_since(since_ns), changes, stamped)
+        return IdleWatch(client.messages_since(since_ns), changes, stamped)
 
-    def learn_timers(self, watch: IdleActivity, ticks: set[MessageKind], kinds_of_requests: set[MessageKind]) -> None:
-        """Add those `ticks` that came during a watch to the background, with the rest of their transactions.
-
-        The kinds of messages in `kinds_of_requests` do not become background, because requests cause them too.
-        """
-        kind_of = self._client.kind_of
-        transactions = {(each.connection, each.exchange) for each in watch.messages if kind_of(each) in ticks}
-        messages = [each for each in watch.messages if (each.connection, each.exchange) in transactions]
-        written = set().union(*self.possible_ticks(messages).values())
-        of_timers = IdleActivity(
-            messages=[each for each in messages if kind_of(each) not in kinds_of_requests],
-            changes=[each for each in watch.changes if is_among(each.table, written)],
-            stamped=tables_among(watch.stamped, written),
-        )
-        self._learn(of_timers)
-
-    def _learn(self, watch: IdleActivity) -> None:
+    def ignore(self, watch: IdleWatch) -> None:
         """Make all of a watch background: the client gets its kinds of messages, and the warm-up its tables."""
         client, warm_up = self._client, self._warm_up
         client.background_kinds.update(map(client.kind_of, watch.messages))
@@ -227,13 +127,66 @@ class Background:
             polled.update(message.reads, message.writes)
         warm_up.polled = sorted(polled)
 
-    async def _watch_after_work(self) -> IdleActivity:
-        """Watch repeatedly until the late work of earlier requests is over, and return the last watch.
+    # The first watch.
 
-        The work counts as over if a watch is quiet, or changes the same tables as the watch before it. If a table only
-        loses rows in two watches, a program is working it off, and we first wait for the end of that work.
+    async def watch_first(self) -> None:
+        """Learn the polls and the fast timers, and how long work may pause. Raises RunError."""
+        harness, client = self._harness, self._client
+        watch, had_late_work = await self._watch_after_work()
+        self._was_idle_at_once = not had_late_work
+        if harness.watcher.error:
+            raise RunError(harness.watcher.error)
+        self.ignore(watch)
+        calls = Counter((each.source, client.kind_of(each)) for each in watch.messages if not each.is_answer)
+        for (node, kind), count in calls.items():
+            if count > 1:
+                self.polls_by_node[node].add(kind)
+        self._learn_pause(with_margin(self._poll_pause_ns(watch.messages)))
 
-        This also sets `_is_idle_at_once`, which says that no watch has shown late work.
+    def for_other_instances(self) -> KnownBackground | None:
+        """Return what other instances may adopt, or None if each instance must watch for itself.
+
+        An instance needs its own watch to see which of its replicas leads. It also needs the watch if the application
+        was not idle at once, because the watch then waits for the late work.
+        """
+        has_replicas = any(len(nodes) > 1 for nodes in self._client.system.replicas().values())
+        if has_replicas or not self._was_idle_at_once:
+            return None
+        warm_up = self._warm_up
+        pause_ns = self._harness.work_pause_ns
+        return KnownBackground(
+            self._client.background_kinds, warm_up.idle_changes, warm_up.idle_stamped, warm_up.polled, pause_ns
+        )
+
+    async def adopt(self, idle: KnownBackground) -> bool:
+        """Take over what another instance has learned, and return whether that was possible.
+
+        We first watch this instance for one round of polls. If anything unknown happens, nothing is taken over.
+        """
+        await self._clock.sleep(MIN_WORK_PAUSE_NS)
+        watch = await self.watch(idle.work_pause_ns)
+        has_new_kind = not idle.kinds.issuperset(map(self._client.kind_of, watch.messages))
+        has_new_table = not {each.table for each in watch.changes} <= {each.table for each in idle.changes}
+        if self._harness.watcher.error or watch.has_work or has_new_kind or has_new_table:
+            return False
+        self._client.background_kinds |= idle.kinds
+        self._warm_up.idle_changes += idle.changes
+        self._warm_up.idle_stamped = idle.stamped
+        self._warm_up.polled = idle.polled
+        self.ignore(watch)
+        self._learn_pause(idle.work_pause_ns)
+        return True
+
+    def _learn_pause(self, least_ns: int) -> None:
+        """Raise the work pause to `least_ns`, and above the longest silence that we have seen during work."""
+        seen_ns = with_margin(self._longest_silence_in_work_ns())
+        self._harness.work_pause_ns = max(self._harness.work_pause_ns, least_ns, seen_ns)
+        self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
+
+    async def _watch_after_work(self) -> _SettledWatch:
+        """Watch repeatedly until the late work of earlier requests is over.
+
+        If a table only loses rows in two watches, a program is working it off, and we wait for the end of that too.
         """
         services = self._client.system.services.values()
         # A worker is no server (`kind`), keeps running (not `once`), and serves no requests (`ready`, `endpoints`).
@@ -241,33 +194,28 @@ class Background:
         settle_ns = self._harness.application.settle_ns  # A worker's task may be silent for that long.
         length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
-        earlier_tables: set[str] | None = None
-        drained: set[str] = set()
-        self._is_idle_at_once = True
-        for _ in range(MAX_IDLE_WATCHES):
-            watch = await self.watch_for(set(), length_ns)
-            if drained & watch.drained_tables:
-                self._is_idle_at_once = False
-                watch = await self._watch_after_draining(drained & watch.drained_tables, length_ns)
-            drained |= watch.drained_tables
-            tables = {change.table for change in watch.changes if not change.expires}
-            has_other_tables = earlier_tables is not None and tables != earlier_tables
-            if watch.has_work or has_other_tables:
-                self._is_idle_at_once = False
-            is_quiet = not tables and not watch.has_work
-            if is_quiet or tables == earlier_tables:
-                break
-            earlier_tables = tables
-        return watch
 
-    async def _watch_after_draining(self, tables: set[str], length_ns: int) -> IdleActivity:
+        watches: list[IdleWatch] = []
+        was_draining = False
+        for _ in range(MAX_IDLE_WATCHES):
+            watch = await self.watch(length_ns)
+            drained_before = set().union(*(each.drained_tables for each in watches))
+            if drained_twice := drained_before & watch.drained_tables:
+                was_draining = True
+                watch = await self._watch_after_draining(drained_twice, length_ns)
+            watches.append(watch)
+            if _has_settled(watches):
+                break
+        return _SettledWatch(watches[-1], had_late_work=was_draining or _show_late_work(watches))
+
+    async def _watch_after_draining(self, tables: set[str], length_ns: int) -> IdleWatch:
         """Return a watch from after a program has worked these tables off.
 
         If that work fell into every reference run and then ended, later requests would seem to have lost it.
         """
         calm_count = 0
         while True:
-            watch = await self.watch_for(set(), length_ns)
+            watch = await self.watch(length_ns)
             calm_count = 0 if tables & watch.drained_tables else calm_count + 1
             if calm_count >= DRAINED_AFTER_WATCHES or self._clock.now_ns() > MAX_DRAIN_NS:
                 return watch
@@ -297,3 +245,19 @@ class Background:
 
 def longest_pause_ns(messages: Iterable[LabelledMessage]) -> int:
     return max((later.time_ns - earlier.time_ns for earlier, later in pairwise(messages)), default=0)
+
+
+def with_margin(pause_ns: int) -> int:
+    """Return how long to wait for something that has come after this pause before."""
+    return round(PAUSE_FACTOR * pause_ns)
+
+
+def _has_settled(watches: list[IdleWatch]) -> bool:
+    """Return whether the last watch is quiet, or changes the same tables as the watch before it."""
+    last = watches[-1]
+    is_quiet = not last.changed_tables and not last.has_work
+    return is_quiet or (len(watches) > 1 and last.changed_tables == watches[-2].changed_tables)
+
+
+def _show_late_work(watches: list[IdleWatch]) -> bool:
+    return any(each.has_work or each.changed_tables != watches[0].changed_tables for each in watches)

@@ -7,7 +7,9 @@ still prepared then is *in doubt*, and we roll it back, so that it blocks no lat
 """
 
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.records.trials import InDoubt, WarmUp
+from chaosctl.applications.execution.futile_waits import FutileWaits
+from chaosctl.applications.records.trials import InDoubt
+from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.services.requests.application import Application
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.services.servers.queries import BranchesQuery
@@ -15,7 +17,7 @@ from chaosctl.services.traffic.labels import BRANCH_COMMITS, prepares_branch
 from chaosctl.support.units import NS_PER_S, to_ns
 
 IN_DOUBT = "in doubt"
-"""The entry in `known_causes` which says that a trial has waited in vain for a branch. Later trials wait less."""
+"""The entry in `futile_waits` which says that a trial has waited in vain for a branch. Later trials wait less."""
 
 MAX_ROUNDS = 5
 """How often we look for further branches after some have ended.
@@ -50,13 +52,13 @@ class Branches:
             return set()
         return await self._ask(BranchesQuery()) - self._earlier
 
-    async def wait(self, known_causes: set[str]) -> InDoubt | None:
+    async def wait(self, futile_waits: FutileWaits) -> InDoubt | None:
         """Wait until the branches have ended, and return what is in doubt if they do not."""
         for _ in range(MAX_ROUNDS):
             if not (branches := await self.read()):
                 break
-            if in_doubt := await self._wait_for(branches, is_hasty=IN_DOUBT in known_causes):
-                known_causes.add(IN_DOUBT)
+            if in_doubt := await self._wait_for(branches, is_hasty=IN_DOUBT in futile_waits):
+                futile_waits.add(IN_DOUBT)
                 return in_doubt
         return None
 

@@ -8,22 +8,26 @@ step `POST /pay`, for example, the harness starts a new iteration, passes on the
 and stops when the scenario sends `POST /pay`. The caller then sends that request, with or without a fault.
 """
 
-import json
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Sequence, Set
 from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
-from urllib.parse import parse_qsl, urlsplit
 
 import trio
 
+from chaosctl.applications.execution.answers import redacted_answer
 from chaosctl.applications.execution.branches import Branches
 from chaosctl.applications.execution.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, ScenarioStep, SentStep
-from chaosctl.applications.execution.prediction import Transcript, Unpredictable, predict
+from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, ScenarioEnd, ScenarioStep, SentStep
+from chaosctl.applications.execution.prediction import Unpredictable, predict
+from chaosctl.applications.execution.serial_order import SerialOrder
+from chaosctl.applications.execution.transcripts import Transcript
 from chaosctl.applications.experiment.trials import Race
-from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, ReferenceRunEnded, WarmUp
+from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.events import ReferenceRunEnded, WarmedUp
+from chaosctl.applications.records.trials import Answer, ReferenceRun
+from chaosctl.applications.records.warm_up import ProcessName, WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.faults.network.labelled import LabelledMessage
@@ -32,11 +36,7 @@ from chaosctl.services.requests.queries import Backlog
 from chaosctl.services.requests.relay import Reply
 from chaosctl.services.requests.scenario import ScenarioRequest
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
-from chaosctl.services.traffic.labels import mask_name
 from chaosctl.support.units import NS_PER_MS
-
-MAX_TEXTS_OF_ANSWER = 32
-"""Bounds `Answer.texts`, because every answer is recorded, and its body may be a long list."""
 
 REFERENCE_RUN_COUNT = 3
 
@@ -65,11 +65,23 @@ class ObservedRun(NamedTuple):
     lacks_effect: bool = False
     """Whether a declared effect was still missing when we stopped waiting for it."""
 
+    @property
+    def answered_ns(self) -> int:
+        """When the first request was answered."""
+        return self.replies[0].row.time
+
+
+class FailedScenario(NamedTuple):
+    """A scenario has failed, and nothing but its own assertions explains that."""
+
+    last_output: list[str]
+
 
 class WaitingIterations(NamedTuple):
     """New iterations of a scenario. Each of the `requests`, one for each step, is about to be sent."""
 
     playbacks: list[Playback]
+    """One for each user."""
     steps: Sequence[ScenarioStep]
     requests: list[ScenarioRequest]
 
@@ -78,24 +90,20 @@ class WaitingIterations(NamedTuple):
         """Whether a scenario has stopped waiting for an answer."""
         return any(playback.iteration and playback.iteration.abandoned_request for playback in self.playbacks)
 
-    async def finish(self, replies: Sequence[Reply]) -> list[str] | None:
-        """Give the scenarios these replies, and let them run to their end.
-
-        Returns the last lines of output of a scenario that fails by itself (see `Playback.finish`), or else None.
-        """
+    async def finish(self, replies: Sequence[Reply], *, may_work_be_slow: bool = False) -> FailedScenario | None:
+        """Give the scenarios these replies, and let them run to their end (`Playback.finish`)."""
         sent = [SentStep(*parts) for parts in zip(self.steps, self.requests, replies, strict=True)]
-        if len(self.playbacks) == 1:  # One user has sent all requests, perhaps in another order than the scenario's.
-            sent_by_user = [sorted(sent, key=lambda each: each.step.number)]
-        else:
-            sent_by_user = [[each] for each in sent]
-        for playback, own in zip(self.playbacks, sent_by_user, strict=True):
-            first, last = own[0], own[-1]
+        has_two_users = len(self.playbacks) > 1
+        in_order_of_scenario = sorted(sent, key=lambda each: each.step.number)
+        sent_by_user = [[each] for each in sent] if has_two_users else [in_order_of_scenario]
+        for playback, (first, *others) in zip(self.playbacks, sent_by_user, strict=True):
             first.request.respond(first.reply.response)
-            # If a step was sent twice, the scenario gets only the first reply. It gets that of a later step when it
-            # comes to that step.
-            raced = None if last.step is first.step else last
-            if not await playback.finish(after=first.step, raced=raced) and playback.iteration:
-                return playback.iteration.last_output()
+            # If the same step was sent twice, the scenario gets only the first reply.
+            raced = next((each for each in others if each.step is not first.step), None)
+            end = await playback.finish(after=first.step, raced=raced, may_work_be_slow=may_work_be_slow)
+            if end is ScenarioEnd.FAILED:
+                assert playback.iteration, "only a command can fail"
+                return FailedScenario(playback.iteration.last_output())
         return None
 
 
@@ -135,16 +143,16 @@ class Harness:
         A race of two users gets an iteration for each user. Otherwise one iteration supplies all requests. If the
         scenario has not sent the later request yet, we predict that request (`prediction.py`).
         """
-        first = min(steps, key=lambda step: step.number)
-        donor = await self._donor(first, max(steps, key=lambda step: step.number))
+        earliest = min(steps, key=lambda step: step.number)
+        latest = max(steps, key=lambda step: step.number)
+        donor = await self._donor(earliest, latest)
         with ExitStack() as stack:
-            count = 2 if race == "two-users" else 1
-            playbacks = [stack.enter_context(closing(self.start(first.scenario))) for _ in range(count)]
-            requests = [await playback.go_to(first) for playback in playbacks]
-            if count == 1:
-                requests = [
-                    playbacks[0].requests.get(each) or _predicted(playbacks[0], first, each, donor) for each in steps
-                ]
+            user_count = 2 if race == "two-users" else 1
+            playbacks = [stack.enter_context(closing(self.start(earliest.scenario))) for _ in range(user_count)]
+            requests = [await playback.go_to(earliest) for playback in playbacks]
+            if user_count == 1:
+                (user,) = playbacks
+                requests = [user.request_by_step.get(step) or _predicted(user, earliest, step, donor) for step in steps]
             yield WaitingIterations(playbacks, steps, requests)
 
     async def _donor(self, first: ScenarioStep, later: ScenarioStep) -> Transcript | None:
@@ -159,36 +167,31 @@ class Harness:
             await playback.go_to(later)
             return playback.transcript()
 
-    # Taking reference runs.
+    # Recording reference runs.
 
-    async def require(self, steps: Sequence[ScenarioStep], race: Race | None) -> None:
-        """Make a reference run of one step, or of two in a row, unless there is one. Raises Diverged."""
-        if not self.reference.runs_of([step.name for step in steps], race):
-            await self.take(steps, race)
+    async def ensure_reference(self, order: SerialOrder) -> None:
+        """Make and record a reference run, unless there is one. Raises Diverged."""
+        if not self.references_of(order):
+            self.record_reference(self.redacted(order, await self.observe_iteration(order)))
 
-    async def take(self, steps: Sequence[ScenarioStep], race: Race | None) -> ObservedRun:
-        """Make one more reference run. Raises Diverged."""
-        run = await self.observe_iteration(steps, race)
-        self.add(self.redacted(steps, race, run))
-        return run
+    def references_of(self, order: SerialOrder) -> Sequence[ReferenceRun]:
+        return self.reference.runs_of(order.names, order.race)
 
-    async def observe_iteration(self, steps: Sequence[ScenarioStep], race: Race | None) -> ObservedRun:
-        """Observe these steps of a new iteration. Raises Diverged."""
-        for _ in range(MAX_ATTEMPTS):
-            async with self.iterations_at(steps, race) as iterations:
-                run = await self.observe(steps, iterations.requests)
-            if not any(reply.is_error for reply in run.replies):
-                break
-        first = run.replies[0]
-        # The first request must get its usual status, unless we have reversed the order of the scenario.
-        if first.status != steps[0].status and _follow_scenario(steps):
-            raise Diverged(f"{steps[0].name} got {first.status}", is_refusal=first.row.refused)
-        return run
+    def record_reference(self, reference_run: ReferenceRun) -> None:
+        self.reference.runs.append(reference_run)
+        self.application.journal.event(ReferenceRunEnded, reference_run=reference_run)
 
-    def redacted(self, steps: Sequence[ScenarioStep], race: Race | None, run: ObservedRun) -> ReferenceRun:
+    def record_process_names(self, names: Set[ProcessName]) -> None:
+        """Record the names that do not follow from the reference runs, because the verdict depends on them."""
+        reference = self.reference
+        if unknown := names - reference.process_names():
+            reference.warm_up.process_names += sorted(unknown)
+            self.application.journal.event(WarmedUp, warm_up=reference.warm_up)
+
+    def redacted(self, order: SerialOrder, run: ObservedRun) -> ReferenceRun:
         return ReferenceRun(
-            requests=[step.name for step in steps],
-            race=race,
+            requests=order.names,
+            race=order.race,
             answers=[self.answer_of(reply) for reply in run.replies],
             changes=self.redactor.redact(run.changes),
             first_changes=self.redactor.redact(run.first_changes),
@@ -196,46 +199,62 @@ class Harness:
             lacks_effect=run.lacks_effect,
         )
 
-    def add(self, reference_run: ReferenceRun) -> None:
-        self.reference.runs.append(reference_run)
-        self.application.journal.event(ReferenceRunEnded, reference_run=reference_run)
+    def answer_of(self, reply: Reply) -> Answer:
+        return redacted_answer(reply, self.watcher.flattener(), self.redactor)
 
-    async def passes_scenario(
-        self, steps: Sequence[ScenarioStep], race: Race | None, *, is_overtaken: bool = False, held_ns: int = 0
-    ) -> bool:
+    # Sending requests without a fault. None of these methods records a reference run.
+
+    async def observe_iteration(self, order: SerialOrder) -> ObservedRun:
+        """Observe these steps of a new iteration. Raises Diverged."""
+        for _ in range(MAX_ATTEMPTS):
+            async with self.iterations_at(order.steps, order.race) as iterations:
+                run = await self.send_and_observe(order, iterations.requests)
+            if not any(reply.is_error for reply in run.replies):
+                break
+        step, reply = order.steps[0], run.replies[0]
+        if order.follows_scenario and reply.status != step.status:
+            raise Diverged(f"{step.name} got {reply.status}", is_refusal=reply.row.refused)
+        return run
+
+    async def passes_scenario(self, order: SerialOrder, *, is_overtaken: bool = False, waited_ns: int = 0) -> bool:
         """Return whether the scenario passes if these steps come one after the other, or the second one first.
 
-        The scenario gets the answers after `held_ns` at the earliest, so that it waits as it did in a trial.
+        The scenario gets the answers after `waited_ns` at the earliest, so that it waits as it did in a trial.
         """
-        order = -1 if is_overtaken else 1
         with suppress(Diverged):
-            async with self.iterations_at(steps, race) as iterations:
-                due_ns = self._clock.now_ns() + held_ns
-                run = await self.observe(steps[::order], iterations.requests[::order])
+            async with self.iterations_at(order.steps, order.race) as iterations:
+                due_ns = self._clock.now_ns() + waited_ns
+                if is_overtaken:
+                    run = await self.send_and_observe(order.swapped(), iterations.requests[::-1])
+                    replies = run.replies[::-1]
+                else:
+                    run = await self.send_and_observe(order, iterations.requests)
+                    replies = run.replies
                 await self._clock.sleep_until(due_ns)
-                return await iterations.finish(run.replies[::order]) is None and not iterations.has_given_up
+                failure = await iterations.finish(replies)
+                return failure is None and not iterations.has_given_up
         return False
 
-    async def observe(
-        self, steps: Sequence[ScenarioStep], requests: list[ScenarioRequest], *, answers_at_once: bool = False
+    async def send_and_observe(
+        self, order: SerialOrder, requests: list[ScenarioRequest], *, answers_at_once: bool = False
     ) -> ObservedRun:
         """Send requests one after the other, to one replica after the other, and wait for the work of each.
 
-        With `answers_at_once`, the scenario gets the first reply before that wait. Otherwise it is left waiting.
+        With `answers_at_once`, the scenario gets the reply before that wait. Otherwise it is left waiting.
         """
         since_ns = await self.begin_run(requests)
-        replies, runs = [], []
-        for replica, (step, request) in enumerate(zip(steps, requests, strict=True)):
+        replies, readings = [], []
+        for position, (step, request) in enumerate(zip(order.steps, requests, strict=True)):
             sent_ns = self._clock.now_ns()
-            replies.append(await self.client.send(request, replica))
+            reply = await self.client.send(request, replica=position)
+            replies.append(reply)
             if answers_at_once:
-                request.respond(replies[0].response)
-            is_first_of_its_user = replica == 0 or request.key != requests[0].key
-            is_in_order = _follow_scenario(steps) and is_first_of_its_user
-            await self._wait_for_messages(step, steps, sent_ns, is_in_order=is_in_order)
-            runs.append(await self.read_run(replies, since_ns))
-        has_two_steps = steps[0] is not steps[-1]
-        return runs[-1]._replace(first_changes=runs[0].changes if has_two_steps else [])
+                request.respond(reply.response)
+            is_second_of_its_user = position > 0 and request.key == requests[0].key
+            is_in_order = order.follows_scenario and not is_second_of_its_user
+            await self._wait_for_messages(step, order.steps, sent_ns, is_in_order=is_in_order)
+            readings.append(await self.read_run(replies, since_ns))
+        return readings[-1]._replace(first_changes=readings[0].changes if order.has_different_steps else [])
 
     async def begin_run(self, requests: list[ScenarioRequest]) -> int:
         """Wait until the application is idle, count the changes of these requests from then on, and return the time."""
@@ -293,42 +312,6 @@ class Harness:
 
         await wait_for_work(self._clock, look)
         return changes
-
-    def answer_of(self, reply: Reply) -> Answer:
-        """Return what may be recorded of a reply.
-
-        The body may contain secrets, so only digests are kept. The *shape* of an answer is the keys at the top of its
-        JSON body, and the target of a redirect.
-        """
-        if (response := reply.response) is None:
-            return Answer(status=reply.status, is_error=reply.is_error)
-        body: object = response.body.decode(errors="replace")
-        shape: list[str] = []
-        with suppress(ValueError, RecursionError):
-            body = json.loads(response.body)
-        if isinstance(body, dict):
-            shape = sorted(
-                {mask_name(key.encode(errors="replace")) for key, value in body.items() if value is not None}
-            )
-        if response.location:
-            location, _, _fragment = response.location.partition("#")
-            target = urlsplit(location.rpartition("]")[2])  # `urlsplit` rejects a malformed host in brackets.
-            parameter_names = list(dict(parse_qsl(target.query)))
-            shape += [mask_name(part.encode()) for part in (target.path, *parameter_names)]
-        cells = self.watcher.flattener().cells({"body": body, "cookies": response.cookies})
-        texts = [cell for cell in cells.values() if isinstance(cell, str)]
-        return Answer(
-            status=reply.status,
-            texts=tuple(self.redactor.digest(text) for text in texts[:MAX_TEXTS_OF_ANSWER]),
-            shape=self.redactor.digest(repr(shape)) if shape else "",
-            digest=self.redactor.digest(repr(sorted((path, str(cell)) for path, cell in cells.items()))),
-            is_error=reply.is_error,
-        )
-
-
-def _follow_scenario(steps: Sequence[ScenarioStep]) -> bool:
-    """Return whether one or two steps are in the order in which the scenario sends them."""
-    return steps[0].number <= steps[-1].number
 
 
 def _predicted(

@@ -20,11 +20,14 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from chaosctl.applications.execution.changes import FLEETING_S
+from chaosctl.applications.execution.fencing_tokens import fencing_tokens
 from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.playback import ScenarioStep
-from chaosctl.applications.records.trials import Cell, Change, KnownLock, KnownRequest, UsualMessage, WarmUp
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.execution.redis_changes import FLEETING_S
+from chaosctl.applications.execution.serial_order import SerialOrder
+from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.warm_up import KnownLock, KnownRequest, UsualMessage, WarmUp
+from chaosctl.applications.reference.table_names import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
 
 MAX_READINGS = 8
@@ -56,6 +59,13 @@ class _Reading(NamedTuple):
     """When each key or table was last written."""
 
 
+class _ObservedWrite(NamedTuple):
+    """A write, with the reading from just before it reached its server."""
+
+    write: _Write
+    reading: _Reading
+
+
 async def find_lock(
     harness: Harness, step: ScenarioStep, request: KnownRequest, messages: list[UsualMessage]
 ) -> KnownLock | None:
@@ -66,26 +76,26 @@ async def find_lock(
     writes = list(_enclosed_writes(messages, _queues(request, harness.reference.warm_up)))[:MAX_READINGS]
     if not writes:
         return None
-    readings, end = await _read_before(writes, step, harness)
+    observed, end = await _observe(writes, step, harness)
     lock = None
-    under_lock: list[int] = []  # Positions in `writes`.
-    for number in sorted(readings):
-        if held := _lock_among(writes[number].around, readings[number], end):
-            lock = lock or held
-            under_lock.append(number)
+    under_lock = []
+    for each in observed:
+        if found := _lock_among(each.write.around, each.reading, end):
+            lock = lock or found
+            under_lock.append(each)
     if lock is None:
         return None
-    ends_with_release = len(under_lock) > 1 and writes[under_lock[-1]].message.writes == [lock.name]
+    ends_with_release = len(under_lock) > 1 and under_lock[-1].write.message.writes == [lock.name]
     if ends_with_release:
         under_lock.pop()
 
     # A lock mostly guards a read and the write that relies on it. Without such a pair, take the last writes.
-    after_read = [number for number in under_lock if writes[number].follows_read]
+    after_read = [each for each in under_lock if each.write.follows_read]
     guarded = (after_read or under_lock[::-1])[:MAX_GUARDED_WRITES]
     tokens: set[tuple[str, str]] = set()
-    for number in guarded:
-        tokens.update(_fencing_tokens(lock, readings[number], end))
-    return replace(lock, guarded=[writes[number].message for number in guarded], tokens=sorted(tokens))
+    for each in guarded:
+        tokens.update(fencing_tokens(lock.name, each.reading.changes, end.changes))
+    return replace(lock, guarded=[each.write.message for each in guarded], tokens=sorted(tokens))
 
 
 def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
@@ -131,12 +141,10 @@ def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator
             committed |= written[call.exchange] - queues
 
 
-async def _read_before(
-    writes: list[_Write], step: ScenarioStep, harness: Harness
-) -> tuple[dict[int, _Reading], _Reading]:
+async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -> tuple[list[_ObservedWrite], _Reading]:
     """Send the request once, and pause each of the `writes` to read the data just before it.
 
-    Returns those readings by the position in `writes`, and a last reading from after the request.
+    Returns the writes that came, in their given order, and a last reading from after the request.
     """
     client, watcher = harness.client, harness.watcher
     # We recognize a write as the nth message with its label on its link.
@@ -146,12 +154,12 @@ async def _read_before(
     counts: Counter[object] = Counter()
     turn = trio.Lock()
 
-    async def read(message: LabelledMessage, number: int, so_far_s: dict[str, float]) -> None:
+    async def read(message: LabelledMessage, position: int, so_far_s: dict[str, float]) -> None:
         with client.pausing(message):
             async with turn:
-                readings[number] = _Reading(await watcher.read(), watcher.new_times_s(), time.time(), so_far_s)
+                readings[position] = _Reading(await watcher.read(), watcher.new_times_s(), time.time(), so_far_s)
 
-    def hold(message: LabelledMessage) -> None:
+    def pause_if_wanted(message: LabelledMessage) -> None:
         if not client.is_background(message):
             kind = client.kind_of(message)
             counts[kind] += 1
@@ -162,44 +170,52 @@ async def _read_before(
 
     async with harness.iterations_at([step], None) as iterations:
         await client.wait_for_quiet()
-        with client.watching(hold):
-            run = await harness.observe([step], iterations.requests)
-    return readings, _Reading(run.changes, watcher.new_times_s(), time.time(), written_s)
+        with client.watching(pause_if_wanted):
+            run = await harness.send_and_observe(SerialOrder([step]), iterations.requests)
+    observed = [_ObservedWrite(writes[position], readings[position]) for position in sorted(readings)]
+    return observed, _Reading(run.changes, watcher.new_times_s(), time.time(), written_s)
 
 
-def _lock_among(names: set[str], held: _Reading, end: _Reading) -> KnownLock | None:
+def _lock_among(names: set[str], during: _Reading, end: _Reading) -> KnownLock | None:
     """Return the key or table among `names` that behaves like a lock, or None.
 
-    `held` is a reading from the middle of the request, and `end` from after it. A lock has a time in `held`, and is
-    released in `end`: its time is gone or over, or a cell such as its holder is empty again. If several names qualify,
-    the latest time wins.
+    A lock has a time `during` the request, and is released at its `end`. Of several such names, the latest time wins.
 
     A time in the future is the lock's expiry. A time in the past only says when the lock was taken, so its length is
     unknown, and `lasts_s` is 0.
     """
-    for (table, path), time_s in sorted(held.times_s.items(), key=lambda item: -item[1]):
+    for (table, path), time_s in sorted(during.times_s.items(), key=lambda item: -item[1]):
         name = next((each for each in sorted(names) if is_among(table, [each])), None)
         if name is None:
             continue
-        is_expiry = time_s > held.at_s
-        taken_s = held.written_s.get(name, held.at_s)
-        lasts_s = round(time_s - taken_s, 1) if is_expiry else 0
+        is_expiry = time_s > during.at_s
+        taken_s = during.written_s.get(name, during.at_s)
+        lock = KnownLock(name=name, lasts_s=round(time_s - taken_s, 1) if is_expiry else 0)
 
         final_time_s = end.times_s.get((table, path))
-        is_released = final_time_s is None
-        if final_time_s is not None and lasts_s:
-            has_expired = final_time_s <= end.at_s
-            # An idempotency key is a lock at first, and then keeps the result for much longer.
-            keeps_result = final_time_s >= time_s + FLEETING_S
-            is_released = has_expired or keeps_result
-        cleared = _filled_cells(table, held) - _filled_cells(table, end)
-        # A time in the past is weak evidence, because any row may have the time of its last change. An amount that was
-        # reserved and freed again must not make such a row a lock.
-        if not is_expiry:
-            cleared -= _reserved_amounts(table, held, end)
-        if is_released or cleared:
-            return KnownLock(name=name, lasts_s=lasts_s)
+        if final_time_s is None or _is_holder_cleared(table, during, end, has_expiry=is_expiry):
+            return lock
+        if lock.lasts_s and _is_expiry_over(time_s, final_time_s, end):
+            return lock
     return None
+
+
+def _is_expiry_over(expiry_s: float, final_expiry_s: float, end: _Reading) -> bool:
+    """Return whether the expiry that is left at the end of the request is no longer that of a lock."""
+    has_expired = final_expiry_s <= end.at_s
+    # An idempotency key is a lock at first, and then keeps the result for much longer.
+    keeps_result = final_expiry_s >= expiry_s + FLEETING_S
+    return has_expired or keeps_result
+
+
+def _is_holder_cleared(table: str, during: _Reading, end: _Reading, *, has_expiry: bool) -> bool:
+    """Return whether the request has filled a cell, such as the name of the holder, and has emptied it again."""
+    cleared = _filled_cells(table, during) - _filled_cells(table, end)
+    # A time in the past is weak evidence, because any row may have the time of its last change. An amount that was
+    # reserved and freed again must not make such a row a lock.
+    if not has_expiry:
+        cleared -= _reserved_amounts(table, during, end)
+    return bool(cleared)
 
 
 def _filled_cells(table: str, reading: _Reading) -> set[str]:
@@ -211,14 +227,14 @@ def _filled_cells(table: str, reading: _Reading) -> set[str]:
     return paths
 
 
-def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
+def _reserved_amounts(table: str, during: _Reading, end: _Reading) -> set[str]:
     """Return the paths of the numbers that have risen from 0, such as money that is frozen during a payment.
 
     Such an amount may be set and cleared like a lock, but it keeps no other request out. A rise to exactly 1 could be a
     lock's flag. It counts as an amount only if another number in the table falls by 1.
     """
-    rows = [each for each in (*held.changes, *end.changes) if each.table == table]
-    is_one_taken = any(row.step_at(path) == -1 for row in rows for path in row.cells)  # A step is new minus old.
+    rows = [each for each in (*during.changes, *end.changes) if each.table == table]
+    is_one_taken = any(row.delta_at(path) == -1 for row in rows for path in row.cells)  # A step is new minus old.
     paths = set()
     for row in rows:
         for path, (old, new) in row.cells.items():
@@ -226,39 +242,3 @@ def _reserved_amounts(table: str, held: _Reading, end: _Reading) -> set[str]:
             if old == 0 and not may_be_flag:
                 paths.add(path)
     return paths
-
-
-def _fencing_tokens(lock: KnownLock, held: _Reading, end: _Reading) -> Iterator[tuple[str, str]]:
-    """Yield the table and the path of each cell that may hold a fencing token of this lock.
-
-    A *fencing token* is a counter that rises whenever the lock is taken, so that a server can refuse the write of an
-    earlier holder. We look for a number that has risen by 1 before the guarded write. It must be in the lock, or in a
-    table that changes afterwards, or be copied into another table.
-
-    For example, a request raises `locks.epoch` from 6 to 7 as it takes the lock. If it also writes 7 into
-    `accounts.epoch` before it changes the balance there, we yield both cells.
-
-    We find the guarded tables from the data and not from the traffic, because another program may do the write.
-    """
-    so_far = [(row.table, row.cells) for row in held.changes]
-    guarded = [row.table for row in end.changes if (row.table, row.cells) not in so_far]
-    # A 1 in a newly inserted row is not a counter that has risen, unless that row is the lock itself.
-    rows = [
-        row for row in held.changes if (row.store, row.verb) != ("table", "new") or is_among(row.table, [lock.name])
-    ]
-    for row in rows:
-        is_near = row.table in guarded or is_among(row.table, [lock.name])
-        for path, (_old, new) in row.cells.items():
-            has_risen_by_one = row.step_at(path) == 1
-            if has_risen_by_one and (is_near or _cells_with(new, row, end.changes)):
-                yield row.table, path
-                yield from _cells_with(new, row, [each for each in rows if each.table in guarded])
-
-
-def _cells_with(number: Cell, counter: Change, rows: list[Change]) -> list[tuple[str, str]]:
-    """Return the table and the path of each cell that has the number of this counter, outside its own table."""
-    cells = []
-    for row in rows:
-        if row.table != counter.table:
-            cells += [(row.table, path) for path, (_old, new) in row.cells.items() if new == number]
-    return cells

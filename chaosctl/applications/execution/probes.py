@@ -4,16 +4,17 @@ A probe is an iteration of the scenario up to some step, with no fault. It passe
 causes its usual work. Each replica gets a probe, because only the replica that met the fault may be stuck.
 
 Starting the scenario is often the slowest part of a trial. So if the first probe sends the trial's own request, its
-changes are read too, and `more_references.py` needs no further iteration to look for lasting harm.
+changes are read too, and `later_runs.py` needs no further iteration to look for lasting harm.
 """
 
 import math
 from collections.abc import Callable
 from contextlib import closing
+from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import UnservedOperation
 from chaosctl.applications.execution.harness import Harness, ObservedRun
-from chaosctl.applications.execution.playback import Diverged, ScenarioStep
+from chaosctl.applications.execution.playback import Diverged, ScenarioStep, WorkWait
 from chaosctl.applications.records.trials import Outage, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.runner.recovery import Recovery
@@ -26,7 +27,7 @@ def needs_probes(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: boo
     # After a failover, the driver sends one more request anyway, and that follow-up serves as a probe.
     if trial.is_failover and not trial.race:
         return looks_wrong
-    if not trial.has_broken_something:  # A message was only held or delayed.
+    if not trial.may_break_something:  # A message was only held or delayed.
         return any(answer.is_error for answer in trial.answers)
     hits_worker = any(reference.warm_up.role_of(name) == "worker" for name in _services_hit(trial))
     # A retry shows only that the APIs work. A worker, or another user of a crashed server, may still be stuck.
@@ -35,15 +36,19 @@ def needs_probes(trial: Trial, reference: ReferenceBehavior, *, looks_wrong: boo
     return not _has_retry_worked(trial, reference, looks_wrong=looks_wrong)
 
 
+class ProbeResult(NamedTuple):
+    """What the probes after one trial have shown."""
+
+    outage: Outage | None
+    observed_run: ObservedRun | None = None
+    """The probe of the trial's own request, if its changes were read, and the first round of probes has passed."""
+
+
 class Probes:
     """The probes after one trial, or of all requests if `trial` is None. `say` tells the user about a long wait."""
 
     def __init__(self, harness: Harness, trial: Trial | None, say: Callable[[str], None]) -> None:
-        self.run: ObservedRun | None = None
-        """The probe of the trial's own request, with its changes, for use as a reference run.
-
-        It is None if the changes were not read, or if the first round of probes failed.
-        """
+        self._observed_run: ObservedRun | None = None
         self._request_to_read = trial.requests[0] if trial and _ends_cleanly(trial, harness.reference) else None
         self._trial = trial
         self._harness = harness
@@ -54,41 +59,42 @@ class Probes:
         last_by_scenario = {step.scenario: step for step in _steps_to_probe(harness, trial)}
         self._last_steps = list(last_by_scenario.values())
 
-    async def find_outage(self, recovery: Recovery, *, is_hasty: bool) -> Outage | None:
+    async def wait_or_restart(self, recovery: Recovery, *, is_hasty: bool) -> ProbeResult:
         """Wait until the application works again. If it does not, restart it, and return what had failed.
 
         With `is_hasty`, an earlier trial has already waited in vain, so this wait is short and proves no outage.
         """
         recovery.has_timed_out = is_hasty  # With this flag, `Recovery` restarts the programs after a single wait.
         timeout_ns = 2 * self._client.wait_limit_ns if is_hasty else recovery.work_timeout_ns
-        unserved = await recovery.find_outage(self._wait, timeout_ns)
+        unserved = await recovery.find_outage(self._unserved_after, timeout_ns)
         if not unserved:
             await self._let_burst_drain()
-            return None
-        did_restart_help = not await self._wait(recovery.work_timeout_ns)
+            return ProbeResult(None, self._observed_run)
+        did_restart_help = not await self._unserved_after(recovery.work_timeout_ns)
         await self.let_backlog_drain()
         failure = unserved[0]
         what = f"{failure.node} did not serve {failure.kind}: {failure.error}."
-        return Outage(what=what, did_restart_help=did_restart_help, is_proven=failure.is_required and not is_hasty)
+        is_proven = failure.is_required and not is_hasty
+        return ProbeResult(Outage(what=what, did_restart_help=did_restart_help, is_proven=is_proven))
 
-    async def _wait(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def _unserved_after(self, timeout_ns: int) -> list[UnservedOperation]:
         """Send rounds of probes until all pass. Return the failures that remain at the timeout.
 
         A failure `is_required` if a healthy application would have served the probe, so that it proves an outage.
         """
         deadline_ns = self._clock.now_ns() + timeout_ns
-        work_timeout_ns = self._client.wait_limit_ns
-        if not (unserved := await self._send_round(work_timeout_ns)):
+        step_timeout_ns = self._client.wait_limit_ns
+        if not (unserved := await self._send_round(step_timeout_ns)):
             return []
-        self.run = self._request_to_read = None
+        self._observed_run = self._request_to_read = None  # No probe may serve as a reference run any more.
         self._say("waiting for the application to recover")
         while unserved and self._clock.now_ns() < deadline_ns:
             await self._clock.sleep(BACKOFF_NS)
             # If the application may be healthy and only slow, give the next round twice the time, because each round
             # adds work for workers that are already behind.
             if not unserved[0].is_required:
-                work_timeout_ns = max(BACKOFF_NS, min(2 * work_timeout_ns, deadline_ns - self._clock.now_ns()))
-            unserved = await self._send_round(work_timeout_ns)
+                step_timeout_ns = max(BACKOFF_NS, min(2 * step_timeout_ns, deadline_ns - self._clock.now_ns()))
+            unserved = await self._send_round(step_timeout_ns)
         if not unserved:
             await self.let_backlog_drain()
         return unserved
@@ -96,12 +102,12 @@ class Probes:
     async def let_backlog_drain(self) -> None:
         """Wait while the backlog shrinks, because work left by probes would count as a change of the next trial."""
         backlog = self._harness.backlog
-        least = math.inf
+        smallest_size = math.inf
 
         async def look() -> Unfinished | None:
-            nonlocal least
-            least = min(least, sum((await backlog.read()).values()))
-            return Unfinished(self._client.wait_limit_ns, least) if least else None
+            nonlocal smallest_size
+            smallest_size = min(smallest_size, sum((await backlog.read()).values()))
+            return Unfinished(patience_ns=self._client.wait_limit_ns, progress=smallest_size) if smallest_size else None
 
         await wait_for_work(self._clock, look)
         await self._client.wait_for_quiet(self._harness.work_pause_ns)
@@ -126,14 +132,15 @@ class Probes:
                 break
         await self.let_backlog_drain()
 
-    async def _send_round(self, work_timeout_ns: int) -> list[UnservedOperation]:
+    async def _send_round(self, step_timeout_ns: int) -> list[UnservedOperation]:
         """Probe each scenario, and return how they fail."""
         unserved = []
         for step in self._last_steps:
             replica_count = max(len(self._client.replicas_of(each.program)) for each in step.scenario.steps)
             try:
                 for replica in range(replica_count):
-                    await self._probe(step, replica, work_timeout_ns)
+                    if run := await self._probe(step, replica, WorkWait(step_timeout_ns, must_finish=True)):
+                        self._observed_run = run
             except Diverged as error:
                 # Trials send so many requests that a healthy application may sell out.
                 may_be_healthy = error.is_late_work or error.is_refusal
@@ -141,18 +148,19 @@ class Probes:
                 unserved.append(UnservedOperation("The application", kind, str(error), is_required=not may_be_healthy))
         return unserved
 
-    async def _probe(self, step: ScenarioStep, replica: int, work_timeout_ns: int) -> None:
-        """Run a new iteration through `step`, and set `run` if its changes are wanted. Raises Diverged if it fails."""
+    async def _probe(self, step: ScenarioStep, replica: int, work_wait: WorkWait) -> ObservedRun | None:
+        """Run a new iteration through `step`, and return its changes if they are wanted. Raises Diverged."""
         reads_changes = step.name == self._request_to_read and replica == 0
         with closing(self._harness.start(step.scenario)) as playback:
-            request = await playback.go_to(step, replica, work_timeout_ns=work_timeout_ns)
+            request = await playback.go_to(step, replica_of_others=replica, work_wait=work_wait)
             since_ns = await self._harness.begin_run([request]) if reads_changes else 0
-            reply = await playback.pass_on(request, step, replica, work_timeout_ns=work_timeout_ns)
+            reply = await playback.pass_on(request, step, replica, work_wait=work_wait)
         if self._harness.reference.has_failed(step.name, self._harness.answer_of(reply)):
             raise Diverged(f"{step.name} got {reply.text} from {reply.row.node}", is_refusal=reply.row.refused)
-        if reads_changes:
-            await self._client.wait_for_quiet(step.quiet_ns)
-            self.run = await self._harness.read_run([reply], since_ns)
+        if not reads_changes:
+            return None
+        await self._client.wait_for_quiet(step.quiet_ns)
+        return await self._harness.read_run([reply], since_ns)
 
 
 def _steps_to_probe(harness: Harness, trial: Trial | None) -> list[ScenarioStep]:

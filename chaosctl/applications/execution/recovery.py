@@ -2,17 +2,24 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.probes import Probes, needs_probes
-from chaosctl.applications.execution.replicas import Replicas
+from chaosctl.applications.execution.silent_replicas import SilentReplicas
 from chaosctl.applications.records.trials import InDoubt, RecoveryResult, Trial
 from chaosctl.runner.recovery import Recovery
 
 STUCK = "stuck"
-"""Among the known causes: an outage has had the whole time."""
+"""Among the futile waits: probes have failed for the whole time."""
+
+
+class _LastFault(NamedTuple):
+    trial: Trial
+    end_ns: int
 
 
 @dataclass
@@ -20,55 +27,75 @@ class RecoveryCheck:
     """Keeps one instance of the application healthy between its trials. `say` tells the user about a long wait."""
 
     harness: Harness
-    replicas: Replicas
+    replicas: SilentReplicas
     recovery: Recovery
     say: Callable[[str], None]
     is_broken: bool = False
     """Whether even a restart did not repair the application."""
-    last_fault: tuple[Trial, int] | None = None
-    """The last trial whose fault has happened since a restart, and when that fault ended."""
-    probe_run: ObservedRun | None = None
-    """The `run` of the last probes after the current trial."""
+    _last_fault: _LastFault | None = None
+    """The fault that the running programs have met in the latest trial."""
+    _probe_run: ObservedRun | None = None
 
-    async def before_trial(self) -> None:
+    async def renew_if_silenced(self) -> None:
         """Restart the programs if the last fault may have silenced a replica, which no probe would show."""
-        if self.last_fault and not await self.replicas.work_after(*self.last_fault):
+        fault = self._last_fault
+        if fault and not await self.replicas.have_all_worked_since(fault.trial, fault.end_ns):
             await self.renew_programs()
-        self.last_fault = self.probe_run = None
 
-    async def after_trial(self, trial: Trial, known_causes: set[str], *, looks_wrong: bool) -> RecoveryResult:
+    def begin_trial(self) -> None:
+        self._last_fault = None
+        self._probe_run = None
+
+    def note_fault(self, trial: Trial) -> None:
+        """Note that the fault of a trial has happened, and is now over."""
+        self._last_fault = _LastFault(trial, self.harness.client.clock.now_ns())
+
+    def note_restart(self) -> None:
+        self._last_fault = None
+
+    @property
+    def has_restarted_since_fault(self) -> bool:
+        """After a trial whose fault has happened: whether a restart was noted since."""
+        return self._last_fault is None
+
+    def take_probe_run(self) -> ObservedRun | None:
+        """Return the `ProbeResult.observed_run` of this trial's last probes, but only once."""
+        run = self._probe_run
+        self._probe_run = None
+        return run
+
+    async def after_trial(self, trial: Trial, futile_waits: FutileWaits, *, looks_wrong: bool) -> RecoveryResult:
         """End the trial's two-phase commits, and send probes unless the trial has shown that all programs work."""
-        in_doubt = await self._end_branches(trial.in_doubt, known_causes)
+        in_doubt = await self._end_branches(trial.in_doubt, futile_waits)
         may_be_stuck = needs_probes(trial, self.harness.reference, looks_wrong=looks_wrong or bool(in_doubt))
         if trial.not_injected_reason or not may_be_stuck:
             return RecoveryResult(in_doubt=in_doubt)
-        probed = await self.probe(trial, known_causes)
+        probed = await self.probe(trial, futile_waits)
         # A probe may have met a dead connection, and left a branch of its own.
-        return replace(probed, in_doubt=await self._end_branches(in_doubt, known_causes))
+        return replace(probed, in_doubt=await self._end_branches(in_doubt, futile_waits))
 
-    async def probe(self, trial: Trial | None, known_causes: set[str]) -> RecoveryResult:
+    async def probe(self, trial: Trial | None, futile_waits: FutileWaits) -> RecoveryResult:
         """Probe what a trial has touched, or everything, and restart the programs if that keeps failing."""
-        is_hasty = STUCK in known_causes
+        is_hasty = STUCK in futile_waits
         probes = Probes(self.harness, trial, self.say)
-        outage = await probes.find_outage(self.recovery, is_hasty=is_hasty)
-        self.probe_run = probes.run
+        outage, self._probe_run = await probes.wait_or_restart(self.recovery, is_hasty=is_hasty)
         if outage is None:
             return RecoveryResult()
         self.is_broken = not outage.did_restart_help
-        known_causes.add(STUCK)
+        futile_waits.add(STUCK)
         return RecoveryResult(outage=outage, is_cut_short=is_hasty)
 
     async def renew_programs(self) -> None:
         """Restart the programs. Wait until they work, and have done the jobs that the old ones held."""
-        self.last_fault = None
+        self.note_restart()
         await self.recovery.restart_programs()
         await self.probe(None, set())
         await Probes(self.harness, None, self.say).let_backlog_drain()
 
-    async def _end_branches(self, known: InDoubt | None, known_causes: set[str]) -> InDoubt | None:
+    async def _end_branches(self, known: InDoubt | None, futile_waits: FutileWaits) -> InDoubt | None:
         """Leave no prepared branch to the next trial, and return those that the application did not end."""
         branches = self.harness.branches
-        in_doubt = known or await branches.wait(known_causes)
+        in_doubt = known or await branches.wait(futile_waits)
         if not await branches.clean_up(in_doubt):  # MariaDB keeps a branch for its connection until that is closed.
             await self.recovery.restart_programs()
             self.is_broken |= not await branches.clean_up(in_doubt)

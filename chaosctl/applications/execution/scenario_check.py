@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from chaosctl.applications.execution.harness import Harness, WaitingIterations
 from chaosctl.applications.execution.playback import Diverged, ScenarioStep
+from chaosctl.applications.execution.serial_order import SerialOrder
 from chaosctl.applications.experiment.trials import Race
 from chaosctl.applications.records.trials import Answer, ReferenceRun, ScenarioResult, Trial
 from chaosctl.applications.reference.behavior import is_like
@@ -47,29 +48,29 @@ class ScenarioCheck:
         is_known_to_fail_anyway = not self._passes.get(_treatment(trial), True)
         if is_known_to_fail_anyway:
             return ScenarioResult(fails_if_repeated=trial.is_retried)
-        for playback in iterations.playbacks:
-            playback.may_work_be_slow = trial.has_broken_something and not trial.waiting.pending
-        output = await iterations.finish(replies[-len(iterations.steps) :])
-        if output is not None:  # The scenario has failed.
+        may_work_be_slow = trial.may_break_something and not trial.waiting.pending
+        failure = await iterations.finish(replies[-len(iterations.steps) :], may_work_be_slow=may_work_be_slow)
+        output = None
+        if failure is not None:
             runs = self.harness.reference.runs_of(trial.requests[:1])
             if not trial.race and reports_unfinished_work(trial.answers[-1], runs, self.harness.redactor):
                 return ScenarioResult(has_unfinished_answer=True)
-            output = [self.harness.redactor.redact_output(line) for line in output]
+            output = [self.harness.redactor.redact_output(line) for line in failure.last_output]
         return ScenarioResult(failure_output=output, has_timed_out=iterations.has_given_up)
 
     async def confirm(
-        self, result: ScenarioResult, trial: Trial, steps: list[ScenarioStep], held_ns: int
+        self, result: ScenarioResult, trial: Trial, steps: list[ScenarioStep], waited_ns: int
     ) -> ScenarioResult:
         """Return the result, but drop its failure if the scenario also fails without the fault.
 
-        We try two things without the fault: the same requests, and an answer that is kept back for `held_ns`, as it was
-        in the trial.
+        We try two things without the fault: the same requests, and an answer that is kept back for `waited_ns`, as it
+        was in the trial.
         """
         if result.failure_output is None:
             return result
         if not await self._passes_without_fault(steps, trial):
             return ScenarioResult(has_timed_out=result.has_timed_out, fails_if_repeated=trial.is_retried)
-        if not await self.harness.passes_scenario(steps[:1], None, held_ns=held_ns):
+        if not await self.harness.passes_scenario(SerialOrder(steps[:1]), waited_ns=waited_ns):
             return ScenarioResult(has_timed_out=True)
         return result
 
@@ -104,13 +105,14 @@ class ScenarioCheck:
         The scenario gets the second answer if the trial's retry got an answer like it, and otherwise the first answer.
         If the trial's answer is like neither, there is nothing to compare with, and the result is False.
         """
-        await self.harness.require(steps * 2, "twice")
+        twice = SerialOrder(steps * 2, "twice")
+        await self.harness.ensure_reference(twice)
         runs = self.harness.reference.runs_of(trial.requests * 2, "twice")
         is_like_repeat = is_like(trial.answers[-1], [run.answers[1] for run in runs])
         if self._has_failed(trial) and not is_like_repeat:
             return False
         # A request that is overtaken by its own copy comes second, so the scenario gets the second answer.
-        return await self.harness.passes_scenario(steps * 2, "twice", is_overtaken=is_like_repeat)
+        return await self.harness.passes_scenario(twice, is_overtaken=is_like_repeat)
 
     async def _passes_in_each_order(self, steps: list[ScenarioStep], trial: Trial) -> bool:
         """Return whether the scenario passes in each serial order of the requests that fits the trial's answers.
@@ -126,7 +128,8 @@ class ScenarioCheck:
         elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
             # Two different requests may end in either order. So may two alike, if their statuses show no winner.
             is_overtaken.append(True)
-        return all([await self.harness.passes_scenario(steps, trial.race, is_overtaken=each) for each in is_overtaken])
+        order = SerialOrder(steps, trial.race)
+        return all([await self.harness.passes_scenario(order, is_overtaken=each) for each in is_overtaken])
 
 
 def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redactor: Redactor) -> bool:

@@ -13,8 +13,8 @@ from itertools import count
 import trio
 
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.records.trials import Change, Moment
-from chaosctl.applications.reference.rows import Flattener, Row
+from chaosctl.applications.records.changes import Change, Moment
+from chaosctl.applications.reference.cells import Flattener, Row
 from chaosctl.faults.network.labelled import LabelledMessage
 
 MAX_READINGS = 100

@@ -14,11 +14,14 @@ The report names each hold that ended before its timer.
 """
 
 import re
+from typing import NamedTuple
 
 from chaosctl.applications.execution.client import MessageKind
+from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import MIN_WORK_PAUSE_NS, Harness
-from chaosctl.applications.records.trials import KnownRequest
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.records.trials import HoldResult
+from chaosctl.applications.records.warm_up import KnownRequest
+from chaosctl.applications.reference.table_names import is_among
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.experiment.connections import calls
 from chaosctl.services.traffic.sql import MAX_TEXT_CHARS
@@ -28,6 +31,12 @@ MIN_SHORT_WAIT_NS = 10 * NS_PER_S
 
 NEXT_ROUND_NS = 2500 * NS_PER_MS
 """How long the next round of a timer is waited for. A broker may ask several times before it decides alone."""
+
+BLOCKED_AFTER_NS = NEXT_ROUND_NS
+"""A statement without an answer for this long waits for a lock."""
+
+CUT_SHORT_HOLD_NS = NEXT_ROUND_NS
+"""How long a hold lasts if an earlier hold has waited in vain for the same timer."""
 
 _MAY_COMPARE_TIMES = re.compile(r"<(?!>)|(?<![<>-])>|\bBETWEEN\b", re.IGNORECASE)
 """Matches <, > and BETWEEN in SQL, but not <> or the arrows of JSON."""
@@ -51,6 +60,17 @@ def may_sweep(message: LabelledMessage, tables: set[str]) -> bool:
     return is_about_tables and (not is_shown_whole or bool(_MAY_COMPARE_TIMES.search(message.sql)))
 
 
+class _BeforeHold(NamedTuple):
+    """What the request has done until its message was held. Redis keys count as tables."""
+
+    locked_tables: set[str]
+    """What the held transaction has written, and not yet committed."""
+    visible_tables: set[str]
+    """What was written outside that transaction, where a timer can see it."""
+    committed_calls: list[LabelledMessage]
+    """The lasting changes for which the held node has asked outside that transaction."""
+
+
 class TimerWatch:
     """Watches for timers during one hold, in a request that was sent at `since_ns`.
 
@@ -69,63 +89,51 @@ class TimerWatch:
             self._node, self._server = held.source, held.dest
         self._program = client.service_of(self._node)
         self._usual = {(each.source, each.dest, each.label) for each in request.messages}
+        self._before = _before_hold(held, self._node, client.activity_since(since_ns))
+        self._looked_ns = held.time_ns
+        self._rows_at_last_look: list[str] = []
 
-        self._locked: set[str] = set()
-        """The tables and keys that the held transaction has written, and not yet committed."""
-        self._written: set[str] = set()
-        """The tables and keys that were written outside that transaction, where a timer can see them."""
-        self._calls: list[LabelledMessage] = []
-        """The lasting changes for which the held node has asked outside that transaction."""
-        open_transaction = None if held.is_answer else (held.connection, held.exchange)
-        for message in client.activity_since(since_ns):
-            if (message.connection, message.exchange) != open_transaction:
-                self._written.update(message.writes)
-                if message.source == self._node and message.commits and not message.is_answer:
-                    self._calls.append(message)
-            elif message is not held:  # The held statement has not reached the server, so it has locked nothing.
-                self._locked.update(message.writes)
+    async def outlast(self, futile_waits: FutileWaits) -> HoldResult:
+        """Wait until a timer has acted, or is blocked by the held transaction. If none comes, the result says so."""
+        labels = [each.label for each in self._before.committed_calls]
+        wait_key = f"no timer for {self._program} after {sorted(self._before.visible_tables)}, {labels}"
+        self._rows_at_last_look = await self._rows()
+        while not await self._look_for_timer():
+            if self._is_sweeper_blocked():
+                return HoldResult()
+            if self._held.is_abandoned:
+                why = f"{self._program} gave up waiting before any check-back or sweeper came"
+                return HoldResult(not_outlasted=why)
+            held_ns = self._looked_ns - self._held.time_ns
+            limit_ns = CUT_SHORT_HOLD_NS if wait_key in futile_waits else self._limit_ns()
+            if held_ns > limit_ns:
+                futile_waits.add(wait_key)
+                return HoldResult(not_outlasted=f"no check-back or sweeper came within {held_ns // NS_PER_S} s")
+        await self._wait_for_further_rounds()
+        return HoldResult()
 
-    async def outlast(self, known_causes: set[str]) -> str:
-        """Wait until a timer has acted, and return "". If no timer comes, return a clause that says so for the report.
-
-        A timer shows as a check-back, as a change in the request's rows, or as a sweeper that waits for the held
-        transaction's locks. After a check-back or a change, we wait a little for further rounds of the timer.
-
-        A wait in vain is noted in `known_causes`, so that later holds of the same program and tables are short.
-        """
-        clock, held = self._clock, self._held
-        cause = f"no timer for {self._program} after {sorted(self._written)}, {[each.label for each in self._calls]}"
+    async def _wait_for_further_rounds(self) -> None:
+        """Wait while a timer that has just acted goes on acting."""
+        held = self._held
         # If a COMMIT is held, the transaction has its locks, and a careful check-back waits for them. Further rounds
         # would only wait too, so we allow less time for them.
         is_bare_commit = held.commits and not (held.writes or held.is_answer)
-        rounds_ns = NEXT_ROUND_NS if is_bare_commit else short_wait_ns(self._harness.application.timeout_ns)
-        first_ns = last_ns = 0  # When a timer was first and last seen to act, or 0 until then.
+        all_rounds_ns = NEXT_ROUND_NS if is_bare_commit else short_wait_ns(self._harness.application.timeout_ns)
+        deadline_ns = self._looked_ns + all_rounds_ns
+        acted_ns = self._looked_ns
+        while not self._is_taken_over() and self._looked_ns <= min(acted_ns + NEXT_ROUND_NS, deadline_ns):
+            if await self._look_for_timer():
+                acted_ns = self._looked_ns
+
+    async def _look_for_timer(self) -> bool:
+        """Wait a moment. Return whether a timer has checked back or changed the request's rows since the last look."""
+        await self._clock.sleep(MIN_WORK_PAUSE_NS)
         rows = await self._rows()
-        looked_ns = held.time_ns
-        while True:
-            await clock.sleep(MIN_WORK_PAUSE_NS)
-            old_rows = rows
-            rows = await self._rows()
-            is_asked = any(map(self._is_check_back, self._client.activity_since(looked_ns)))
-            if is_asked or (rows != old_rows and not self._may_be_usual_work(looked_ns)):
-                last_ns = clock.now_ns()
-                if not first_ns:
-                    first_ns = last_ns
-            looked_ns = clock.now_ns()
-            if first_ns:
-                rounds_end_ns = min(last_ns + NEXT_ROUND_NS, first_ns + rounds_ns)
-                if self._is_taken_over() or looked_ns > rounds_end_ns:
-                    return ""
-            elif self._is_sweeper_blocked():
-                return ""
-            elif held.is_abandoned:
-                return f"{self._program} gave up waiting before any check-back or sweeper came"
-            else:
-                held_ns = looked_ns - held.time_ns
-                limit_ns = NEXT_ROUND_NS if cause in known_causes else self._limit_ns()
-                if held_ns > limit_ns:
-                    known_causes.add(cause)
-                    return f"no check-back or sweeper came within {held_ns // NS_PER_S} s"
+        has_checked_back = any(map(self._is_check_back, self._client.activity_since(self._looked_ns)))
+        has_swept = rows != self._rows_at_last_look and not self._may_be_usual_work(self._looked_ns)
+        self._rows_at_last_look = rows
+        self._looked_ns = self._clock.now_ns()
+        return has_checked_back or has_swept
 
     async def _rows(self) -> list[str]:
         """Return the changes in the request's tables, without times. A sweeper's UPDATE may show nowhere else."""
@@ -151,16 +159,17 @@ class TimerWatch:
     def _is_sweeper_blocked(self) -> bool:
         """Return whether a sweeper waits for the locks of the held transaction, and no other timer runs.
 
-        Such a sweeper shows as a statement on a locked table that has had no answer for `NEXT_ROUND_NS`.
+        Such a sweeper shows as a statement on a locked table that has had no answer for `BLOCKED_AFTER_NS`.
         """
         later = [each for each in self._client.messages_since(self._held.time_ns) if each is not self._held]
-        due_ns = self._clock.now_ns() - NEXT_ROUND_NS
-        has_other_timer = any(may_sweep(each, self._written) for each in later if each.time_ns > due_ns)
-        if has_other_timer or any(map(self._may_call_back, self._calls)):
+        due_ns = self._clock.now_ns() - BLOCKED_AFTER_NS
+        has_other_timer = any(may_sweep(each, self._before.visible_tables) for each in later if each.time_ns > due_ns)
+        if has_other_timer or any(map(self._may_call_back, self._before.committed_calls)):
             return False
         last_by_connection = {each.connection: each for each in later}
         unanswered = [each for each in last_by_connection.values() if each.dest == self._server]
-        return any(each.time_ns < due_ns and self._locked & (each.reads | each.writes) for each in unanswered)
+        blocked = [each for each in unanswered if each.time_ns < due_ns]
+        return any(self._before.locked_tables & (each.reads | each.writes) for each in blocked)
 
     def _is_check_back(self, message: LabelledMessage) -> bool:
         """Return whether a message calls the held program, or looks for what that program has yet to commit."""
@@ -169,7 +178,7 @@ class TimerWatch:
         is_of_client = not message.connection
         if is_own or message.is_answer or is_of_client or self._is_usual_work(message):
             return False
-        tables = (message.reads | message.writes) - self._written
+        tables = (message.reads | message.writes) - self._before.visible_tables
         is_lookup = message.dest == self._server and not tables.isdisjoint(self._request.writes)
         return is_lookup or self._client.service_of(message.dest) == self._program
 
@@ -192,9 +201,10 @@ class TimerWatch:
         client, harness = self._client, self._harness
         timeout_ns = harness.application.timeout_ns
         later = client.messages_since(self._held.time_ns + harness.work_pause_ns)
-        if any(map(self._may_call_back, self._calls)) or any(may_sweep(each, self._written) for each in later):
+        is_sweeper_in_sight = any(may_sweep(each, self._before.visible_tables) for each in later)
+        if is_sweeper_in_sight or any(map(self._may_call_back, self._before.committed_calls)):
             return timeout_ns + NS_PER_S
-        if not later and not self._written.isdisjoint(harness.reference.warm_up.polled):
+        if not later and not self._before.visible_tables.isdisjoint(harness.reference.warm_up.polled):
             return harness.work_pause_ns + 2 * NEXT_ROUND_NS  # The only loop that polls is the one that is held.
         return short_wait_ns(timeout_ns) + NS_PER_S
 
@@ -203,3 +213,16 @@ class TimerWatch:
         callee = self._client.service_of(call.dest)
         is_program = self._harness.reference.warm_up.role_of(callee) == "api"
         return is_program and (calls(self._client.system, callee, self._program) or b"://" in call.body)
+
+
+def _before_hold(held: LabelledMessage, node: str, messages: list[LabelledMessage]) -> _BeforeHold:
+    before = _BeforeHold(locked_tables=set(), visible_tables=set(), committed_calls=[])
+    open_transaction = None if held.is_answer else (held.connection, held.exchange)
+    for message in messages:
+        if (message.connection, message.exchange) != open_transaction:
+            before.visible_tables.update(message.writes)
+            if message.source == node and message.commits and not message.is_answer:
+                before.committed_calls.append(message)
+        elif message is not held:  # The held statement has not reached the server, so it has locked nothing.
+            before.locked_tables.update(message.writes)
+    return before

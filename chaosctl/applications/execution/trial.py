@@ -4,7 +4,7 @@ The *scenario* is the user's test. Each of its requests is a *step*, and each ti
 trial takes a new iteration up to one step, and sends that request into a fault, or races it with a second request. The
 *oracle* later compares the result with *reference runs*, which have sent the same requests without a fault.
 
-Each phase sees the records of the phases before it, and returns a frozen record of its own:
+Each phase sees the records of the phases before it, and adds a frozen record of its own:
 
     injection.py          sends the requests into the fault                          Injection
     attempts.py           sends a failed request again, as its client would          FirstAttempt
@@ -14,8 +14,8 @@ Each phase sees the records of the phases before it, and returns a frozen record
     recovery.py           tests that the application works again                     RecoveryResult
     more_references.py    adds reference runs, and looks for lasting harm            a later run
 
-No phase judges. To know when it has seen enough, a phase may ask the oracle for advice (`next_step`). The advice
-`SampleAgain` means that something looks wrong.
+No phase judges. To know when it has seen enough, a phase may ask the oracle for advice (`next_step.py`).
+One trial affects the next through the reference runs, the `RecoveryCheck` and the futile waits (`futile_waits.py`).
 """
 
 from contextlib import suppress
@@ -24,17 +24,19 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from chaosctl.applications.execution.attempts import Attempts
-from chaosctl.applications.execution.failover import Failover
+from chaosctl.applications.execution.failover import Failover, failover_for
+from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import Harness
 from chaosctl.applications.execution.injection import Injector
 from chaosctl.applications.execution.late_work import LateWork
-from chaosctl.applications.execution.more_references import MoreReferences, serial_orders
+from chaosctl.applications.execution.more_references import MoreReferences
 from chaosctl.applications.execution.playback import Diverged, ScenarioStep
 from chaosctl.applications.execution.recovery import STUCK, RecoveryCheck
 from chaosctl.applications.execution.replicas import Replicas
 from chaosctl.applications.execution.scenario_check import ScenarioCheck
+from chaosctl.applications.execution.serial_order import serial_orders
 from chaosctl.applications.execution.stacks import StackWatcher
-from chaosctl.applications.experiment.trials import CrashTrial, FailoverTrial
+from chaosctl.applications.experiment.trials import CrashTrial
 from chaosctl.applications.oracle.next_step import SampleAgain, next_step
 from chaosctl.applications.records.trials import Absence, Injection, RecoveryResult, ScenarioResult, Trial
 from chaosctl.experiment.suggestions import unknown_name_text
@@ -53,42 +55,41 @@ class TrialRunner:
     schedule: Schedule
     replicas: Replicas
     stacks: StackWatcher
-    scenario: ScenarioCheck
+    scenario_check: ScenarioCheck
     health: RecoveryCheck
     references: MoreReferences
     is_search: bool
     """Whether the trials come from `explore`, and not from the `[[trials]]` of a file."""
 
-    async def run(self, planned: Trial, known_causes: set[str], after: Absence | None = None) -> Trial:
-        """Run a planned trial, and return it with the records of its phases.
+    async def run(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
+        """Run a planned trial, and return it with the records of its phases."""
+        await self.health.renew_if_silenced()
+        return await self._run(planned, futile_waits)
 
-        With `after`, run the *follow-up* of a failover instead: one more request, once the failed replica is back.
-        `after` then says which replica was away.
+    async def run_follow_up(self, planned: Trial, absence: Absence | None, futile_waits: FutileWaits) -> Trial:
+        """Send one more request after a failover, to the programs as the `absence` of a replica has left them."""
+        follow_up = replace(planned, is_follow_up=absence is not None, injection=Injection(absence=absence))
+        return await self._run(follow_up, futile_waits)
 
-        `known_causes` name what earlier trials have waited for in vain, so that this trial waits less for the same
-        thing. The phases add to this set.
-        """
-        harness = self.harness
-        await self.health.before_trial()
-        harness.client.forget_messages()
-        self._earlier_ids = set(harness.client.ids)  # Each request ID that appears later belongs to this trial.
-
-        planned = replace(planned, is_follow_up=after is not None)
+    async def _run(self, planned: Trial, futile_waits: FutileWaits) -> Trial:
+        self.health.begin_trial()
+        self.harness.client.forget_messages()
+        earlier_ids = set(self.harness.client.ids)  # Each request ID that appears later belongs to this trial.
         try:
             steps = self._steps_of(planned)
             await self._prepare(steps, planned)
-            return await self._run_phases(planned, steps, known_causes, after)
+            return await self._run_phases(planned, steps, futile_waits, earlier_ids)
         except _Impossible as error:
             reason = str(error)
             recovery = RecoveryResult()
         except Diverged as error:  # The scenario did not get to its request, so an earlier trial may have done harm.
             reason = str(error)
-            recovery = await self.health.probe(None, known_causes)
-        self._allow_late_changes()
-        return replace(planned, injection=Injection(not_injected_reason=reason, absence=after), recovery=recovery)
+            recovery = await self.health.probe(None, futile_waits)
+        self._allow_late_changes(earlier_ids)
+        return replace(planned, injection=replace(planned.injection, not_injected_reason=reason), recovery=recovery)
 
     async def _run_phases(
-        self, planned: Trial, steps: list[ScenarioStep], known_causes: set[str], after: Absence | None
+        self, planned: Trial, steps: list[ScenarioStep], futile_waits: FutileWaits, earlier_ids: set[str]
     ) -> Trial:
         """Run all phases in order. Raises Diverged if the scenario does not get as far as the trial's request."""
         harness, clock = self.harness, self.harness.client.clock
@@ -96,52 +97,48 @@ class TrialRunner:
             with harness.watcher.stages.watching(self._servers_to_read_at_commits(planned)):
                 since_ns = clock.now_ns()
                 attempts = Attempts(harness, iterations)
-                observed = await self._observe(planned, attempts, known_causes, after)
+                observed = await self._observe(planned, attempts, futile_waits)
                 advice = next_step(observed, harness.reference)
-                if observed.waiting.pending or isinstance(advice, SampleAgain):
+                has_symptom = isinstance(advice, SampleAgain)
+                if observed.waiting.pending or has_symptom:
                     await harness.backlog.reset()  # The next trial must not wait for what this one has left.
 
-                held_ns = clock.now_ns() - since_ns
+                scenario_waited_ns = clock.now_ns() - since_ns
                 scenario = ScenarioResult()
                 # If the application has undone the work, the scenario does not go on, because it expects the work to be
                 # done.
                 if not advice.is_undone:
-                    scenario = await self.scenario.finish(observed, iterations, attempts.replies)
+                    scenario = await self.scenario_check.finish(observed, iterations, attempts.replies)
 
-        looks_wrong = isinstance(advice, SampleAgain) or scenario.failure_output is not None
-        recovery = await self.health.after_trial(observed, known_causes, looks_wrong=looks_wrong)
+        looks_wrong = has_symptom or scenario.failure_output is not None
+        recovery = await self.health.after_trial(observed, futile_waits, looks_wrong=looks_wrong)
         # Wrong rows may change later too: Gitea, for one, repairs wrong counts at its next start.
         if looks_wrong or recovery.outage or recovery.in_doubt or self._may_work_go_on(observed):
-            self._allow_late_changes()
+            self._allow_late_changes(earlier_ids)
 
-        # A failure of the scenario counts only if it passes without the fault, even when kept waiting for `held_ns`.
-        scenario = await self.scenario.confirm(scenario, observed, steps, held_ns)
+        # A failure of the scenario counts only if it passes without the fault, even when kept waiting as long.
+        scenario = await self.scenario_check.confirm(scenario, observed, steps, scenario_waited_ns)
         recovered = replace(observed, scenario=scenario, recovery=recovery)
-        return replace(recovered, later_run=await self.references.after(recovered, steps, advice))
+        return replace(recovered, later_run=await self.references.add_after(recovered, steps, advice))
 
-    async def _observe(
-        self, planned: Trial, attempts: Attempts, known_causes: set[str], after: Absence | None
-    ) -> Trial:
+    async def _observe(self, planned: Trial, attempts: Attempts, futile_waits: FutileWaits) -> Trial:
         """Inject the fault, wait for late work, and return the trial with its answers and changes."""
         harness = self.harness
-        failover = None
-        if isinstance(planned.fault, FailoverTrial):
-            failover = Failover(planned.fault, planned, self.replicas, self.schedule, known_causes, after)
+        failover = failover_for(planned, self.replicas, self.schedule, futile_waits)
         with self.stacks.watching(planned) as marks:
-            sent = await self._send(planned, attempts, failover, known_causes)
+            sent = await self._send(planned, attempts, failover, futile_waits)
             if not sent.not_injected_reason:
-                self.health.last_fault = sent, harness.client.clock.now_ns()
-            # If all reference runs had the same leader, a row may differ only because another replica has written it.
-            knows_one_leader = self.references.knows_one_leader(attempts.steps[0])
-            late_work = LateWork(sent, attempts, harness, known_causes, knows_one_leader)
+                self.health.note_fault(sent)
+            lacks_run_with_new_leader = self.references.new_leaders.lacks_run(attempts.steps[0])
+            late_work = LateWork(sent, attempts, harness, futile_waits, lacks_run_with_new_leader)
             observation, waiting = await late_work.run(self.health.recovery)
         return replace(sent, observation=observation, waiting=waiting, stacks=self.stacks.logged(marks))
 
     async def _send(
-        self, planned: Trial, attempts: Attempts, failover: Failover | None, known_causes: set[str]
+        self, planned: Trial, attempts: Attempts, failover: Failover | None, futile_waits: FutileWaits
     ) -> Trial:
         fault = (await self.replicas.fault_to_inject(planned.fault)).model_copy(update={"name": planned.name})
-        injection = await Injector(planned, attempts, self.harness, self.schedule).run(fault, failover, known_causes)
+        injection = await Injector(planned, attempts, self.harness, self.schedule).run(fault, failover, futile_waits)
         injected = replace(planned, injection=injection)
         return replace(injected, first_attempt=await attempts.retry_after_error(injected))
 
@@ -156,10 +153,10 @@ class TrialRunner:
             async with harness.iterations_at(self._steps_of(planned), race=None) as iterations:
                 attempts = Attempts(harness, iterations)
                 with self.stacks.watching(planned) as marks:
-                    sent = await self._send(planned, attempts, failover=None, known_causes=set())
+                    sent = await self._send(planned, attempts, failover=None, futile_waits=set())
                     await harness.client.clock.sleep(to_ns(LOG_DELAY_S))
                 trial = replace(sent, observation=await attempts.read(), stacks=self.stacks.logged(marks))
-        # Leave no two-phase commit open, and no program stuck. With STUCK as a known cause, the probes give up early.
+        # Leave no two-phase commit open, and no program stuck. With STUCK as a futile wait, the probes give up early.
         await harness.branches.clean_up(None)
         await self.health.probe(trial, {STUCK})
         return trial
@@ -176,12 +173,13 @@ class TrialRunner:
     async def _prepare(self, steps: list[ScenarioStep], trial: Trial) -> None:
         """Make the reference runs with which the trial will be compared. Raises Diverged and _Impossible."""
         # A race or a retry is compared with two requests in a row, in each possible order.
-        for (first, second), race in serial_orders(steps, trial.race):
-            await self.harness.require([first, second], race)
+        for order in serial_orders(steps, trial.race):
+            await self.harness.ensure_reference(order)
+            first, second = order.steps
             # A race skips whatever the scenario does between its two steps. If the later step then fails even in the
             # scenario's order, the race would test nothing.
             if first.number < second.number:
-                run = self.harness.reference.runs_of([first.name, second.name], race)[0]
+                run = self.harness.references_of(order)[0]
                 answer = run.answers[1]
                 if answer.status != second.status and (answer.is_refusal or answer.is_error):
                     raise _Impossible(f"sent ahead of its time, {second.name} gets {answer.status}")
@@ -206,15 +204,15 @@ class TrialRunner:
 
     # After the fault.
 
-    def _allow_late_changes(self) -> None:
+    def _allow_late_changes(self, earlier_ids: set[str]) -> None:
         """Let the requests of this trial and of its probes change their rows during later trials."""
-        self.harness.watcher.unsettled_ids |= self.harness.client.ids - self._earlier_ids
+        self.harness.watcher.unsettled_ids |= self.harness.client.ids - earlier_ids
 
     def _may_work_go_on(self, trial: Trial) -> bool:
         """Return whether the requests of a trial may still change their rows."""
         warm_up = self.harness.reference.warm_up
         has_background = warm_up.polls or any(request.is_async for request in warm_up.requests)
-        if trial.waiting.pending or (has_background and trial.has_broken_something):
+        if trial.waiting.pending or (has_background and trial.may_break_something):
             return True
         has_waited_for_timer = trial.until is not None  # A message was held until a timeout, for example.
         is_end_unknown = trial.not_injected_reason or has_waited_for_timer or trial.fault.is_burst

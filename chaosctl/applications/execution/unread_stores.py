@@ -25,8 +25,9 @@ import trio
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.playback import Diverged, ScenarioStep
-from chaosctl.applications.records.trials import KnownRequest, WarmUp
-from chaosctl.applications.reference.behavior import bare_name
+from chaosctl.applications.execution.serial_order import SerialOrder
+from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
+from chaosctl.applications.reference.table_names import bare_name
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.services.servers.queries import SqliteQuery, query_of
 from chaosctl.services.servers.system import load_system
@@ -157,7 +158,7 @@ class UnreadStores:
                 for step in scenario.steps:
                     if request := await playback.take(step):
                         since_s = time.time()
-                        run = await self._harness.observe([step], [request])
+                        run = await self._harness.send_and_observe(SerialOrder([step]), [request])
                         worker_time_ns = self._harness.work_pause_ns if step.commits else 0
                         await self._client.clock.sleep(worker_time_ns)
                         names[step] = _names(await self._written_files(since_s, files))

@@ -14,9 +14,10 @@ from collections import Counter
 from collections.abc import Sequence
 
 from chaosctl.applications.execution.client import MessageKind, TrialClient
-from chaosctl.applications.records.trials import CLIENTS, UsualMessage
+from chaosctl.applications.records.warm_up import CLIENTS, UsualMessage
 from chaosctl.faults.network.labelled import LabelledMessage
-from chaosctl.services.traffic.labels import asked_label, prepares_branch
+from chaosctl.services.traffic.labels import prepares_branch
+from chaosctl.support.answer_labels import asked_label
 
 Messages = list[LabelledMessage]
 

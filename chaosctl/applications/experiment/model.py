@@ -32,6 +32,7 @@ class TrialExperiment(ApplicationExperiment):
 
     subject_name = "trials"
     noun = "the trials of an application"
+    has_load = False
 
     application: str | None = None
     """The experiment file from which this regression test takes its services, scenario and effects. chaosctl looks for

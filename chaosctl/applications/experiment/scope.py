@@ -13,7 +13,7 @@ from chaosctl.experiment.values import TomlTable
 from chaosctl.services.experiment.application_model import APPLICATION_WORKLOAD, require_application
 from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.experiment.validation.application import ApplicationScope
-from chaosctl.services.experiment.validation.scope import NEEDS_LABELS
+from chaosctl.services.experiment.validation.traffic import NEEDS_LABELS
 
 
 class TrialScope(ApplicationScope[TrialExperiment]):

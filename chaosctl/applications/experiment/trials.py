@@ -24,7 +24,7 @@ from chaosctl.experiment.values import DurationRange, Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay, HalfOpen, Reset, Status
 from chaosctl.faults.node_faults import Crash, Pause
-from chaosctl.services.traffic.labels import asked_label
+from chaosctl.support.answer_labels import asked_label
 
 Race = Literal["twice", "two-users", "together"]
 """Which second request a race sends: the same one again, the same one from another user, or a different one."""

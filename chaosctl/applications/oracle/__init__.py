@@ -1,4 +1,4 @@
-"""Did a trial end correctly? This is the test oracle, a pure function of the records in `records/trials.py`.
+"""Did a trial end correctly? This is the test oracle, a pure function of the records in `records/`.
 
 The idea: whatever happens under a fault or in a race must also be possible without it, one request after the other.
 That is atomicity and serializability as a user sees them, and it needs no specification, because the application's own
@@ -31,8 +31,8 @@ In the trial of `applications/__init__.py`, a vote got status 201 and raised the
 
 From a finding to its rule
 --------------------------
-Search `rules/invariants.py` for a few fixed words of the title or the question, such as "both succeeded" or "changed
-nothing". Each sentence stands right above the invariant that decides it.
+Search `rules/invariants.py` and `rules/race_invariants.py` for a few fixed words of the title or the question, such as
+"both succeeded" or "changed nothing". Each sentence stands right above the invariant that decides it.
 
 A title that only states a difference, as the one above does, or what "the failed attempt left", comes from
 `changes_match_an_ending`. Its parts lead further:
@@ -45,30 +45,40 @@ A title that only states a difference, as the one above does, or what "the faile
 
 The files
 ---------
-    judge.py              the verdict on one trial
-    next_step.py          the runner's one question: wait, sample again, or done
-    run_check.py          the verdict on one run, such as a regression test
-    rules/                what is wrong
-        invariants.py     all that must hold, each with its sentence for the report
-        anomalies.py      what a violated invariant returns
-        diagnosis.py      the kind of an anomaly, and whether it is proven, in doubt or a question
-        harm.py           what wrong data means for the client
-        deviations.py     the columns and counts that differ, each with too little, too much or something else
-        endings.py        the correct ways to end, and the closest of them
-        tolerances.py     the differences that are harmless
-        review.py         whether a difference fails, or is only to review
-        aborts.py         whether an aborted transaction explains a difference
-        leftovers.py      which rows such a transaction may leave
-        statuses.py       which status values mean done, unfinished and aborted
-        partial_work.py   what a failed attempt has left, before and after the client's retry
-        traits.py         which row a change has hit, the order in arrays, and times within texts
-    wording/              how a report says it
-        symptoms.py       the title and the details, with differences.py, holds.py and takeovers.py
-        places.py         where to look: statements, commits and stack traces
-        remedies.py       the usual fix
-    verdict/              what all trials add up to
-        causes.py         which trials show the same bug
-        findings.py       which of those groups are confirmed
-        accounting.py     what was not compared, and whether that prevents a pass
-        exploration.py    the verdict on a whole search
+    judge.py                 the verdict on one trial
+    next_step.py             what the runner may ask: wait, sample again, or done
+    run_check.py             the verdict on one run, such as a regression test
+    rules/                   what is wrong
+        invariants.py        all that must hold, each with its sentence for the report
+        race_invariants.py   what must hold after a race too
+        topics.py            which invariants apply to a trial
+        anomalies.py         what a violated invariant returns
+        diagnosis.py         the kind of an anomaly, and whether it is proven, in doubt or a question
+        harm.py              what wrong data means for the client
+        deviations.py        the columns and counts that differ, each with too little, too much or something else
+        endings.py           the correct ways to end, and the closest of them
+        tolerances.py        the differences that are harmless
+        review.py            whether a difference fails, or is only to review
+        aborts.py            whether an aborted transaction explains a difference
+        cancellations.py     whether one request of a race has cancelled the other before its work
+        leftovers.py         which rows an aborted transaction may leave
+        statuses.py          which status values mean done, unfinished and aborted
+        outcomes.py          which request of a route succeeds, and which are undone on purpose
+        column_values.py     the final and the intermediate values of each column
+        partial_work.py      what a failed attempt has left beside a successful one
+        half_done.py         what the client's retry had to repair
+        traits.py            which row a change has hit, the order in arrays, and times within texts
+    wording/                 how a report says it
+        symptoms.py          the title and the details, with differences.py, holds.py and takeovers.py
+        places.py            where to look: statements and commits, with stacks.py for stack traces
+        remedies.py          the usual fix
+    verdict/                 what all trials add up to
+        runs.py              which trials and checks of each run count
+        causes.py            the likely cause of a symptom, and the key that accepts it
+        grouping.py          which trials show the same bug
+        reviews.py           which differences the user can settle with one answer
+        findings.py          which of those groups are confirmed
+        progress.py          how much of the plan was carried out
+        write_coverage.py    what was not compared, and whether that prevents a pass
+        exploration.py       the verdict on a whole search
 """

@@ -1,11 +1,7 @@
 """What is wrong with one trial, if anything? `judge_trial` checks the invariants, and words what they find.
 
-Each violated invariant becomes a *symptom*. A symptom is either proven, or in doubt, or a question to the user. One
-kind of question is a *difference to review*: data differs, and the user has not said whether that data matters. Only
-such a symptom has `choices`, the tables and columns that could be ignored (`rules/review.py`).
-
-An *ending* is a list of changes that would be correct, such as those of the request without a fault. A `TrialAnalysis`
-compares the trial with each ending, and `closest` is the best fit. The rest takes three stages:
+A `TrialAnalysis` compares the trial with each *ending*, which is a list of changes that would be correct, such as those
+of the request without a fault. Each violated invariant then passes three stages:
 
     anomaly      the evidence of a violation       the total rose by 2, and in the closest ending by 1
     diagnosis    its kind, and how certain it is   "doubled", proven
@@ -23,14 +19,16 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.applications.oracle.rules.diagnosis import Diagnosis, diagnose
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.invariants import Invariant, find_anomalies, invariants_by_topic, tests_data
-from chaosctl.applications.oracle.rules.partial_work import HalfDone, half_done_before_retry
+from chaosctl.applications.oracle.rules.half_done import HalfDone, half_done_before_retry
 from chaosctl.applications.oracle.rules.review import find_review
+from chaosctl.applications.oracle.rules.topics import Topic, tests_data, topics_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom, symptom_of
-from chaosctl.applications.records.trials import ReferenceRunEnded, RestartObserved, Trial, TrialEnded, WarmedUp, WarmUp
+from chaosctl.applications.records.events import ReferenceRunEnded, RestartObserved, TrialEnded, WarmedUp
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 
-TrialEnding = Literal["done", "undone", "neither", "unclear", ""]
+FateOfWork = Literal["done", "undone", "neither", "unclear", ""]
 """What has become of a trial's work: it was done, it was undone, or neither, which means that the data is wrong.
 
 It is "unclear" if only the user can tell, and "" if the changes were not compared.
@@ -43,7 +41,7 @@ class Judgement(NamedTuple):
     trial: Trial
     symptoms: list[Symptom]
     remarks: list[str]
-    ending: TrialEnding = ""
+    fate: FateOfWork = ""
     """How the summary of a search counts this trial."""
     half_done: HalfDone | None = None
     """For a trial that has ended well: what the client's retry had to repair."""
@@ -74,13 +72,13 @@ def judge_trials(recording: Recording, ignore: Sequence[str], matters: Sequence[
 def judge_trial(trial: Trial, reference: ReferenceBehavior) -> Judgement:
     analysis = TrialAnalysis(trial, reference)
     symptoms = find_symptoms(analysis)
-    ending = _fate_of_work(analysis)
-    if ending == "neither" and symptoms and symptoms[0].is_question:
-        ending = "unclear"
+    fate = _fate_of_work(analysis)
+    if fate == "neither" and symptoms and symptoms[0].is_question:
+        fate = "unclear"
     if symptoms or trial.not_injected_reason:
-        return Judgement(trial, symptoms, remarks=[], ending=ending)
+        return Judgement(trial, symptoms, remarks=[], fate=fate)
     remarks = list(_remarks(analysis))
-    return Judgement(trial, symptoms, remarks, ending, half_done=half_done_before_retry(analysis))
+    return Judgement(trial, symptoms, remarks, fate, half_done=half_done_before_retry(analysis))
 
 
 def find_symptoms(analysis: TrialAnalysis, *, all_data_matters: bool = False) -> list[Symptom]:
@@ -89,27 +87,24 @@ def find_symptoms(analysis: TrialAnalysis, *, all_data_matters: bool = False) ->
     With `all_data_matters`, judge as if the user had declared that every table matters.
     """
     symptoms: list[Symptom] = []
-    for groups in invariants_by_topic(analysis.trial):
-        symptoms += _symptoms_of(groups, analysis, all_data_matters=all_data_matters)
-    if review := next((each for each in symptoms if each.choices), None):
+    for topic in topics_of(analysis.trial):
+        symptoms += _symptoms_of(topic, analysis, all_data_matters=all_data_matters)
+    if review := next((each for each in symptoms if each.is_to_review), None):
         symptoms = [_with_rows_of(review, each) for each in symptoms]
-    return sorted(symptoms, key=_certainty_rank)
+    return sorted(symptoms, key=lambda symptom: symptom.certainty)
 
 
-def _certainty_rank(symptom: Symptom) -> tuple[bool, bool, bool]:
-    """Return a key for the order: proven, in doubt, to review, other questions. Each question has a `doubt` too."""
-    return bool(symptom.doubt), symptom.is_question, not symptom.choices
+def _symptoms_of(topic: Topic, analysis: TrialAnalysis, *, all_data_matters: bool) -> Iterator[Symptom]:
+    """Yield a symptom for each violated invariant of a topic.
 
-
-def _symptoms_of(
-    groups: list[list[Invariant]], analysis: TrialAnalysis, *, all_data_matters: bool
-) -> Iterator[Symptom]:
-    """Yield the symptoms of one *topic*, which is a list of groups of invariants that look at the same rows.
-
-    A difference to review could hide a failure. So after such a difference, we check the whole topic again, and ignore
-    the data that is to review.
+    If data differs of which the user has not said whether it matters, that is only for the user to review, and could
+    hide a failure. So we then start the topic over with that data ignored. That ends, because a review names only data
+    that is not ignored yet.
     """
-    for anomaly in find_anomalies(groups, analysis):
+    for invariant in topic:
+        anomaly = invariant(analysis)
+        if anomaly is None:
+            continue
         # Chance often explains a weak anomaly, so it needs a review even if all data matters.
         may_need_review = anomaly.type.is_weak or not all_data_matters
         review = find_review(anomaly, analysis) if may_need_review else None
@@ -117,7 +112,8 @@ def _symptoms_of(
         if not _follows_from_being_stuck(diagnosis, analysis.trial):
             yield symptom_of(diagnosis, analysis)
         if review:
-            yield from _symptoms_of(groups, analysis.ignoring(review.choices[0]), all_data_matters=all_data_matters)
+            without_reviewed = analysis.ignoring(review.narrowest_choice)
+            yield from _symptoms_of(topic, without_reviewed, all_data_matters=all_data_matters)
             return
 
 
@@ -141,8 +137,7 @@ def _follows_from_being_stuck(diagnosis: Diagnosis, trial: Trial) -> bool:
     return trial.outage is not None and bool(diagnosis.doubt)
 
 
-def _fate_of_work(analysis: TrialAnalysis) -> TrialEnding:
-    """Return how the summary of a search counts this trial."""
+def _fate_of_work(analysis: TrialAnalysis) -> FateOfWork:
     trial = analysis.trial
     if not tests_data(trial) or trial.observation.read_error or analysis.closest is None:
         return ""

@@ -1,28 +1,26 @@
-"""Answers the one question that the runner may ask the oracle: what to do next with a trial.
+"""What should the runner do next with a trial? That is all that the runner may ask the oracle.
 
-    Wait            The changes may not be final, because work is missing or a job is unfinished. Read them again later.
-    SampleAgain     The wait is over, and something looks wrong. More reference runs may show that it varies anyway.
-    NothingWrong    Nothing more could change the result.
+    reason_to_wait    Wait            The changes may not be final, because work is missing or a job is unfinished.
+    next_step         SampleAgain     Something looks wrong. More reference runs may show that it varies anyway.
+                      NothingWrong    Nothing more could change the result.
 
-The answer decides only what gets recorded. The verdict comes later, from the recording (`judge.py`).
-
-A *reference run* has sent the trial's request without a fault. A *symptom* is something wrong with the trial, and its
-`subjects` are the wrong tables. `analysis.closest` compares the trial with the correct result that fits it best. That
-may be an *abort*, in which the application gave up and undid its work. A table is *polled* if even the idle application
-uses it, so a timer may yet act on its rows.
+The answers decide only what gets recorded. The verdict comes later, from the recording (`judge.py`). Each difference
+gets the wait and the reference runs of a bug (`all_data_matters`), because the user may say later that it matters.
 """
 
 from dataclasses import dataclass
-from typing import Literal, overload
+from typing import Literal
 
 from chaosctl.applications.oracle.judge import find_symptoms
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.invariants import tests_data
+from chaosctl.applications.oracle.rules.topics import tests_data
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.symptoms import Symptom
-from chaosctl.applications.records.trials import Change, Trial
-from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, tables_among
+from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.comparison import tables_of
+from chaosctl.applications.reference.table_names import is_among, tables_among
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,22 +64,33 @@ class NothingWrong:
     """Whether a transaction has aborted and taken back work on which the rest of the scenario may rely."""
 
 
-@overload
-def next_step(trial: Trial, reference: ReferenceBehavior, *, may_wait: Literal[True]) -> Wait | NothingWrong: ...
-@overload
-def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | NothingWrong: ...
-def next_step(
-    trial: Trial, reference: ReferenceBehavior, *, may_wait: bool = False
-) -> Wait | SampleAgain | NothingWrong:
-    """Return what to do after the phases that a trial has so far. Waiting comes first, while the runner `may_wait`."""
+def reason_to_wait(trial: Trial, reference: ReferenceBehavior) -> Wait | None:
+    """Return why the changes of a trial should be read again later, or None if they look right and final."""
     analysis = TrialAnalysis(trial, reference)
-    # Each difference gets the wait and the reference runs of a bug, because the user may say later that it matters.
     symptoms = find_symptoms(analysis, all_data_matters=True)
-    if may_wait:
-        wait = _reason_to_wait(analysis, symptoms[0] if symptoms else None)
-        if wait:
-            return wait
+    symptom = symptoms[0] if symptoms else None
+    new_statuses = _new_statuses(analysis)
+    unfinished_jobs = _unfinished_jobs(analysis, symptom)
+    if not (symptom or new_statuses or unfinished_jobs):
+        return None
 
+    is_work_missing = symptom is not None and symptom.may_be_late
+    has_other_rows = symptom is not None and bool(symptom.differences)
+    return Wait(
+        cause=_cause_of_wait(analysis, symptom),
+        looks_wrong=symptom is not None,
+        is_work_missing=is_work_missing,
+        unfinished_jobs=tuple(sorted(unfinished_jobs)),
+        expects_timer=_expects_timer(analysis, symptom),
+        # What looks like a new status may be the name of a replica that no reference run has shown.
+        may_depend_on_leader=bool(new_statuses) or (is_work_missing and has_other_rows),
+    )
+
+
+def next_step(trial: Trial, reference: ReferenceBehavior) -> SampleAgain | NothingWrong:
+    """Return what to do after the phases that a trial has so far, if its changes are taken as final."""
+    analysis = TrialAnalysis(trial, reference)
+    symptoms = find_symptoms(analysis, all_data_matters=True)
     is_undone = tests_data(trial) and _is_undone(analysis)
     if not symptoms:
         return NothingWrong(is_undone=is_undone)
@@ -94,67 +103,41 @@ def next_step(
     )
 
 
-def _is_undone(analysis: TrialAnalysis) -> bool:
-    """Return whether an abort may have taken back the work that the scenario expects.
+# What to wait for. A table is `polled` if even the idle application uses it, so a timer may yet act on its rows.
 
-    If one attempt has aborted and another is done, that work is normally there. But if both requests of a race got a
-    success, we cannot tell which request has aborted.
+
+def _new_statuses(analysis: TrialAnalysis) -> list[tuple[str, str]]:
+    """Return the table and the value of each status that suggests an abort, and with which no reference run ends.
+
+    Such an abort may not be over, because we cannot tell "cancelling" from "cancelled".
     """
-    closest = analysis.closest
-    if closest is None or closest.abort is None:
-        return False
-    may_be_either_request = bool(analysis.trial.race) and not any(analysis.has_failed)
-    return closest.ending is not Ending.ONE_UNDONE or may_be_either_request
-
-
-def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:
-    if {symptom.kind for symptom in symptoms} == {"other trait"}:
-        return "traits"
-    if any(symptom.differences for symptom in symptoms):
-        return "rows"
-    if any(symptom.subjects == ["answers"] for symptom in symptoms):
-        return "answers"
-    return None
-
-
-def _reason_to_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> Wait | None:
-    warm_up = analysis.warm_up
     abort = analysis.closest.abort if analysis.closest else None
-    # An abort may not be over, because "cancelling" looks like "cancelled" if no reference run has either status.
-    new_statuses = sorted(abort.new_statuses) if abort else []
-    unfinished_jobs = _unfinished_jobs(analysis, symptom)
-    if not (symptom or new_statuses or unfinished_jobs):
-        return None
+    return sorted(abort.new_statuses) if abort else []
 
-    # A text such as "POST /pay, doubled: totals".
-    cause = str(suspect_of(analysis.trial, symptom, warm_up).cause) if symptom else ""
-    # Name the wait after the new statuses, because many trials that end differently wait for the same statuses.
+
+def _cause_of_wait(analysis: TrialAnalysis, symptom: Symptom | None) -> str:
+    new_statuses = _new_statuses(analysis)
     if new_statuses and (symptom is None or symptom.is_question):
-        cause = str(new_statuses)
-    expects_timer = any(is_among(table, warm_up.polled) for table, _status in new_statuses)
-    # What looks like a new status may be the name of a replica that no reference run has shown.
-    may_depend_on_leader = bool(new_statuses)
-    if symptom and symptom.may_be_late:
-        expects_timer |= _may_be_finished_by_timer(analysis, symptom)
-        may_depend_on_leader |= bool(symptom.differences)
-    return Wait(
-        cause=cause,
-        looks_wrong=symptom is not None,
-        is_work_missing=symptom is not None and symptom.may_be_late,
-        unfinished_jobs=tuple(sorted(unfinished_jobs)),
-        expects_timer=expects_timer,
-        may_depend_on_leader=may_depend_on_leader,
-    )
+        return str(new_statuses)  # Many trials that end differently wait for the same statuses.
+    if symptom:
+        return str(suspect_of(analysis.trial, symptom, analysis.warm_up).cause)
+    return ""
 
 
-def _may_be_finished_by_timer(analysis: TrialAnalysis, symptom: Symptom) -> bool:
-    """Return whether a sweeper polls a wrong table, or a row has a status such as "trying", which recovery may end."""
-    # A wrong table is open if it has an unfinished row, or too little of the expected work.
-    lacking = {line.table for line in symptom.differences if line.trend == "less"}
-    open_tables = set(symptom.subjects) - (_finished_tables(analysis) - lacking)
-    is_polled = any(is_among(table, analysis.warm_up.polled) for table in open_tables)
-    if is_polled and not analysis.trial.race:  # After a race, only an unfinished status is worth this wait.
+def _expects_timer(analysis: TrialAnalysis, symptom: Symptom | None) -> bool:
+    """Return whether a sweeper polls a table with open work, or recovery may end a status such as "trying"."""
+    polled = analysis.warm_up.polled
+    if any(is_among(table, polled) for table, _status in _new_statuses(analysis)):
         return True
+    if symptom is None or not symptom.may_be_late:
+        return False
+
+    if not analysis.trial.race:  # After a race, only an unfinished status is worth this wait.
+        wrong_tables = set(symptom.subjects)
+        unfinished = wrong_tables - _finished_tables(analysis)
+        with_too_little = wrong_tables & {line.table for line in symptom.differences if line.trend == "less"}
+        if tables_among(unfinished | with_too_little, polled):
+            return True
     wrong_rows = analysis.closest.wrong.surplus if analysis.closest else []
     return any(analysis.unfinished_paths(row) for row in wrong_rows)
 
@@ -171,7 +154,7 @@ def _unfinished_jobs(analysis: TrialAnalysis, symptom: Symptom | None) -> set[st
 
     if symptom is None:
         return tables
-    if symptom.leftovers:  # This only asks the user about the rows that an abort has left. No work is missing.
+    if symptom.is_about_abort:  # This only asks the user about the rows that are left. No work is missing.
         return tables
     if request.is_async and not analysis.trial.race:  # What looks wrong may only be waiting for a worker.
         wrong_tables = tables_of(rows).intersection(symptom.subjects) - _finished_tables(analysis)
@@ -192,18 +175,46 @@ def _ahead_of_cursors(analysis: TrialAnalysis, rows: list[Change]) -> set[str]:
     A reader may keep a *cursor*: it notes the key of the last row that it has handled. We look for tables whose cursor
     moves to the newest row in every reference run, but has not done so in these `rows`.
     """
-    noted_by_run = [_noted_tables(run.changes) for run in analysis.reference.runs_of([analysis.request.name])]
-    if not noted_by_run:
+    at_end_by_run = [
+        _tables_with_cursor_at_end(run.changes) for run in analysis.reference.runs_of([analysis.request.name])
+    ]
+    if not at_end_by_run:
         return set()
-    usually_noted = set(analysis.warm_up.polled).intersection(*noted_by_run)
-    behind = usually_noted - _noted_tables(rows)
+    usually_at_end = set(analysis.warm_up.polled).intersection(*at_end_by_run)
+    behind = usually_at_end - _tables_with_cursor_at_end(rows)
     return {row.table for row in rows if row.verb == "new" and is_among(row.table, behind)}
 
 
-def _noted_tables(rows: list[Change]) -> set[str]:
+def _tables_with_cursor_at_end(rows: list[Change]) -> set[str]:
     """Return the tables to whose newest row these changes have moved a cursor."""
-    noted: set[str] = set()
+    at_end: set[str] = set()
     for row in rows:
         for tables in row.newest_of.values():
-            noted.update(tables)
-    return noted
+            at_end.update(tables)
+    return at_end
+
+
+# What is wrong after the wait.
+
+
+def _is_undone(analysis: TrialAnalysis) -> bool:
+    """Return whether an abort may have taken back the work that the scenario expects.
+
+    If one attempt has aborted and another is done, that work is normally there. But if both requests of a race got a
+    success, we cannot tell which request has aborted.
+    """
+    closest = analysis.closest
+    if closest is None or closest.abort is None:
+        return False
+    may_be_either_request = bool(analysis.trial.race) and not any(analysis.has_failed)
+    return closest.ending is not Ending.ONE_UNDONE or may_be_either_request
+
+
+def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:
+    if {symptom.kind for symptom in symptoms} == {"other trait"}:
+        return "traits"
+    if any(symptom.differences for symptom in symptoms):
+        return "rows"
+    if any(symptom.is_about_answers for symptom in symptoms):
+        return "answers"
+    return None

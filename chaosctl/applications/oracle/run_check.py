@@ -2,14 +2,8 @@
 
 It passes if no trial has a symptom (`judge.py`), and the trials have really tested something.
 
-A *trial* sends a request with one fault, and a *symptom* is something wrong afterwards. A `Suspect` is a trial with one
-symptom, and its `key` is the text with which the user can accept that symptom. The result depends on the symptom:
-
-    it has           meaning                                                  result
-    `choices`        data differs, and the user has not said if it matters    unknown
-    `is_question`    the behavior may be intended. `doubt` is the question.   unknown
-    only a `doubt`   the evidence is not conclusive                           unknown, and suspected
-    none of these    it is proven                                             fail
+Only a proven symptom fails. Any other makes the result unknown, and a question to the user comes with the line of TOML
+that answers it.
 """
 
 from itertools import chain
@@ -20,8 +14,9 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, untested, violated
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
-from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, group_reviews, suspect_of
+from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, suspect_of
+from chaosctl.applications.oracle.verdict.reviews import group_reviews
+from chaosctl.applications.oracle.verdict.write_coverage import WriteCoverage
 from chaosctl.applications.oracle.wording.holds import not_outlasted
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
 from chaosctl.applications.records.trials import Trial
@@ -53,30 +48,26 @@ class Changes:
 
 
 def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
-    """Return the result for the first suspect that is proven, or else for the first of all.
-
-    Only a proven symptom fails. A difference to review, which has `choices`, and any other question are unknown, and
-    come with the line of TOML that answers them.
-    """
-    suspect = min(suspects, key=lambda each: bool(each.symptom.doubt))
+    """Return the result for the first suspect that is proven, or else for the first of all."""
+    suspect = min(suspects, key=lambda each: not each.symptom.is_proven)
     symptom = suspect.symptom
-    # The title has the first difference. Each sentence has a placeholder for words such as "Without a fault".
-    not_in_title = [each.sentence.format(symptom.compared_with) for each in symptom.differences[1:]]
+    # The title has the first difference.
+    not_in_title = [each.as_sentence(symptom.compared_with) for each in symptom.differences[1:]]
     sentences = *symptom.details, *not_in_title, suspect.remedy
     evidence = [Evidence(sentence) for sentence in sentences if sentence]
-    if symptom.choices:
+    if symptom.is_to_review:
         groups = group_reviews(suspects)
         matters = answer_line("matters", chain(info.contract.mattering_changes, *(group.matters for group in groups)))
         ignore = answer_line("ignore", chain(info.contract.ignored_changes, *(group.ignore for group in groups)))
         # The answers are evidence too, because a long reason is truncated.
         answers = f"If yes, set in [expect]: {matters}", f"If no, set in [expect]: {ignore}"
-        return untested(" ".join([symptom.title, symptom.doubt, *answers]), *map(Evidence, answers), *evidence)
+        return untested(" ".join([symptom.title, symptom.question, *answers]), *map(Evidence, answers), *evidence)
     if symptom.is_question:
         answer = f"If yes, add to [expect.accept]: {accept_line(str(suspect.key))}"
         # The line for an abort lists all that the abort has left, and would be truncated as part of the reason.
-        if symptom.leftovers:
-            return untested(f"{symptom.title} {symptom.doubt}", Evidence(answer))
-        return untested(f"{symptom.title} {symptom.doubt} {answer}", *evidence)
+        if symptom.is_about_abort:
+            return untested(f"{symptom.title} {symptom.question}", Evidence(answer))
+        return untested(f"{symptom.title} {symptom.question} {answer}", *evidence)
     if symptom.doubt:
         return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
     why = " ".join([symptom.title, *symptom.advice])

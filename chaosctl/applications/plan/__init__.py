@@ -7,8 +7,10 @@ one trial loses the answer to that COMMIT, and another crashes the program betwe
 Nothing here touches a running program, so the same warm-up always gives the same plan.
 
     trials.py       the whole plan and its order; start here
-    requests.py     the faults and races that are possible for one request
-    races.py        where to hold a request so that a second one most likely does harm
+    requests.py     the messages of one request, at which the next four modules aim
+    faults.py       resets, crashes, delays and refusals
+    failovers.py    faults of one replica, until another takes over
+    races.py        two requests at once; race_ranking.py tells where to hold the first
     holds.py        the messages that are held until a timer of the application fires
     selection.py    applies `--only` and `--thorough`; the search calls this module
 """

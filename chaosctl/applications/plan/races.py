@@ -1,79 +1,77 @@
-"""Ranks the messages at which a race can hold its first request.
+"""The races of one request: each holds one of its messages back while a second request runs."""
 
-A hold lets a second request overtake all that came before it. A later hold covers more, but the second request may then
-only wait for a lock of the first. So each write or lock counts that follows a read, a lock or a call to another
-service. The best is a write to what the request has read before, because that is where an update gets lost.
-"""
+from collections.abc import Iterator
 
-from enum import IntEnum
-from typing import NamedTuple
+from chaosctl.applications.experiment.trials import ANOTHER_USER, ITSELF, Race, RaceEnd, RaceTrial, race_against
+from chaosctl.applications.plan.race_ranking import HoldRanking
+from chaosctl.applications.plan.requests import RequestMessages, in_turns, trigger_at
+from chaosctl.applications.records.exploration import PlannedTrial
+from chaosctl.applications.records.warm_up import UsualMessage
 
-from chaosctl.applications.records.trials import CLIENTS, UsualMessage
+RACES_WITH_ITSELF = (ITSELF, ANOTHER_USER)
 
-
-class _Rank(IntEnum):
-    """What a second request can overtake if the first is held at a message."""
-
-    READ_OF_SAME_DATA = 0
-    EARLIER_STEP = 1
-    OTHER_DATA = 2
-    NOTHING_NEW = 3
+MAX_HOLDS: dict[Race, int] = {"together": 3, "twice": 4, "two-users": 2}
+"""At how many different messages a request is held at most, for each kind of race."""
 
 
-class _Hold(NamedTuple):
-    message: UsualMessage
-    rank: _Rank
-    is_unrelated: bool
-    """Whether it writes nothing that the second request uses."""
+def races_with_itself(request: RequestMessages) -> Iterator[PlannedTrial]:
+    holds = _holds(request, request.messages, shared=set())
+    races_by_rival = []
+    for against in RACES_WITH_ITSELF:
+        limit = MAX_HOLDS[race_against(against)]
+        races_by_rival.append([race_at(request, message, against) for message in holds[:limit]])
+    yield from in_turns(races_by_rival)
 
 
-class HoldRanking:
-    """Follows the messages of a request in their order. The second request uses `shared`."""
-
-    def __init__(self, shared: set[str]) -> None:
-        self._shared = shared
-        self._holds: list[_Hold] = []
-        self._unused_reads: set[str] = set()
-        self._written_exchanges: set[int] = set()
-        self._last: UsualMessage | None = None
-
-    def add_hold(self, message: UsualMessage) -> None:
-        # With nothing before it, a hold only gives one of the serial orders.
-        rank = self._rank(message, self._last) if self._last else _Rank.NOTHING_NEW
-        writes_only_other_data = bool(self._shared and message.writes) and self._shared.isdisjoint(message.writes)
-        is_unrelated = writes_only_other_data and bool(self._holds)
-        self._holds.append(_Hold(message, rank, is_unrelated))
-        self._unused_reads -= set(message.writes)
-        self._written_exchanges.add(message.exchange)
-
-    def move_past(self, message: UsualMessage) -> None:
-        self._unused_reads |= set(message.reads)
-        is_call_of_service = message.caller != CLIENTS and not message.is_answer
-        if message.is_delivery or (is_call_of_service and message.label != "BEGIN"):
-            self._last = message
-
-    def likeliest_first(self) -> list[UsualMessage]:
-        """Return the holds that let the second request overtake something new, or else only the first hold."""
-        useful = [hold for hold in self._holds if hold.rank < _Rank.NOTHING_NEW] or self._holds[:1]
-        useful.sort(key=lambda hold: (hold.is_unrelated, hold.message.nth > 2, hold.rank))
-        return [hold.message for hold in useful]
-
-    def _rank(self, message: UsualMessage, last: UsualMessage) -> _Rank:
-        overwrites = not self._unused_reads.isdisjoint(message.writes)
-        if not self._holds or (overwrites and _changes_rows(message)):
-            return _Rank.READ_OF_SAME_DATA
-        if overwrites or message.exchange not in self._written_exchanges or last.callee != message.callee:
-            return _Rank.EARLIER_STEP
-        if _takes_second_lock(message, last):
-            return _Rank.EARLIER_STEP if self._shared or message.locks else _Rank.OTHER_DATA
-        return _Rank.OTHER_DATA if last.reads and not last.writes else _Rank.NOTHING_NEW
+def races_with(request: RequestMessages, other: RequestMessages) -> list[PlannedTrial]:
+    """Return the races in which this request is held, and the other one overtakes it."""
+    # Some requests write only if they overtake the previous request. `messages_if_first` has those messages.
+    messages = request.known.messages_if_first or request.messages
+    holds = _holds(request, messages, shared=other.known.reads | other.known.writes)
+    return [race_at(request, message, other.name) for message in holds[: MAX_HOLDS["together"]]]
 
 
-def _changes_rows(message: UsualMessage) -> bool:
-    return bool(message.writes) and not message.label.startswith("INSERT")
+def _holds(request: RequestMessages, messages: list[UsualMessage], shared: set[str]) -> list[UsualMessage]:
+    """Return the messages at which to hold a request in a race, with the likeliest to show a bug first.
+
+    `shared` has the tables and keys that the second request uses, if that is a different request.
+    """
+    ranking = HoldRanking(shared)
+    for message in messages:
+        if request.can_hold(message):
+            ranking.add_hold(message)
+        ranking.move_past(message)
+    return ranking.likeliest_first()
 
 
-def _takes_second_lock(message: UsualMessage, last: UsualMessage) -> bool:
-    """Return whether a transaction that has a lock takes another one here, which may lead to a deadlock."""
-    holds_lock = last.exchange == message.exchange and (last.locks or bool(last.writes))
-    return holds_lock and (message.locks or _changes_rows(message))
+def race_at(
+    request: RequestMessages, message: UsualMessage, against: str, until: RaceEnd | None = None
+) -> PlannedTrial:
+    """Return a race that holds this message.
+
+    If both requests share a connection, that hold blocks the second request too. For this case the trial gets a
+    `fallback`, which holds the last answer that the program receives before the message.
+    """
+    action = f"{race_text(against)}, held"
+    if until:
+        action += f" until {until}"
+    # A pass requires one plain race of each kind of the request with itself.
+    is_required = against in RACES_WITH_ITSELF and not until
+
+    def held_at(held: UsualMessage) -> PlannedTrial:
+        fault = RaceTrial(request=request.name, when=trigger_at(held), against=against, until=until)
+        covers = f"{request.name}, {fault.race}" if is_required else ""
+        return PlannedTrial(name=request.trial_name(action, held), fault=fault, covers=covers)
+
+    trial = held_at(message)
+    answers = [each for each in request.before(message) if each.is_answer and each.dest == message.source]
+    # A race until a poll needs its row to be inserted and not yet committed, so it holds only the commit.
+    if answers and until != "poll":
+        trial.fallback = held_at(answers[-1])
+    return trial
+
+
+def race_text(against: str) -> str:
+    """Return how the name of a race begins."""
+    race = race_against(against)
+    return f"race with {against}" if race == "together" else f"race ({race})"

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from chaosctl.applications.plan.trials import default_plan, thorough_additions
 from chaosctl.applications.records.exploration import PlannedTrial
-from chaosctl.applications.records.trials import KnownRequest, WarmUp, route_of
+from chaosctl.applications.records.warm_up import KnownRequest, WarmUp, route_of
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.search.explore import ExploreOptions
 from chaosctl.search.schedules import MAX_OCCURRENCES

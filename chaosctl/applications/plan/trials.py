@@ -27,74 +27,99 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from chaosctl.applications.experiment.trials import DelayTrial, Failure, HoldTrial, RaceTrial
-from chaosctl.applications.plan.holds import long_holds
-from chaosctl.applications.plan.requests import RequestPlanner, in_turns
+from chaosctl.applications.experiment.trials import DelayTrial, HoldTrial, RaceTrial
+from chaosctl.applications.plan.failovers import failover_trials
+from chaosctl.applications.plan.faults import (
+    all_faults_at,
+    crash,
+    crash_of,
+    faults_beside,
+    half_open,
+    hang,
+    hold_until,
+    link_reset,
+    reset,
+)
+from chaosctl.applications.plan.holds import LongHold, LongRace, long_holds
+from chaosctl.applications.plan.races import RACES_WITH_ITSELF, race_at, races_with, races_with_itself
+from chaosctl.applications.plan.requests import MessagePlaces, RequestMessages, in_turns
 from chaosctl.applications.records.exploration import PlannedTrial
-from chaosctl.applications.records.trials import KnownRequest, UsualMessage, WarmUp
+from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
 from chaosctl.services.experiment.default_plan import BURST_RESETS
-from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, asked_label
-
-MAX_PAUSES = 3
-"""A replica is paused at no more than so many steps of one request."""
-
-_FAILURES: tuple[Failure, ...] = ("isolation", "crash", "pause")
-
-_Places = list[tuple[RequestPlanner, UsualMessage]]
-"""Messages, each with the planner of its request."""
+from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST
+from chaosctl.support.answer_labels import asked_label
 
 
-def default_plan(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[PlannedTrial]:
+def default_plan(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[PlannedTrial]:
     """Return the trials of a search without `--thorough`, for these of the warm-up's requests."""
-    planners = _planners(warm_up, requests)
-    if not planners:
+    requests = _worth_trying(warm_up, selected)
+    if not requests:
         return []
-    by_request, unlikely_races = _trials_by_request(planners)
-    plan = [*_failovers(warm_up, planners), *_with_long_holds(warm_up, planners, in_turns(by_request))]
-    link_faults = list(_once_per_link(warm_up, planners, plan))
-    service_faults = list(_once_per_service(warm_up, planners, plan))
+    by_request, unlikely_races = _trials_by_request(requests)
+    plan = [*failover_trials(warm_up, requests), *_with_long_holds(warm_up, requests, in_turns(by_request))]
+    link_faults = list(_once_per_link(warm_up, requests, plan))
+    service_faults = list(_once_per_service(warm_up, requests, plan))
     ordered = _kinds_in_turns(plan + link_faults + service_faults) + unlikely_races
     return sorted(ordered, key=lambda trial: trial.is_long)
 
 
 def thorough_additions(
-    warm_up: WarmUp, requests: Sequence[KnownRequest], plan: Sequence[PlannedTrial], max_occurrences: int
+    warm_up: WarmUp, selected: Sequence[KnownRequest], plan: Sequence[PlannedTrial], max_occurrences: int
 ) -> list[PlannedTrial]:
     """Return the trials that `--thorough` runs after those of `plan`."""
     names = {trial.name for trial in plan}
-    everything = in_turns([list(planner.everything(max_occurrences)) for planner in _planners(warm_up, requests)])
+    everything = in_turns([list(_all_trials(request, max_occurrences)) for request in _worth_trying(warm_up, selected)])
     return _kinds_in_turns([trial for trial in everything if trial.name not in names])
 
 
-def _planners(warm_up: WarmUp, requests: Sequence[KnownRequest]) -> list[RequestPlanner]:
-    """Return a planner for each request that may change data, by its method or by what it was seen to do."""
-    planners = []
-    for request in (each for each in requests if not each.is_only_passed_on):
-        planner = RequestPlanner(warm_up, request)
-        has_commits = any(message.commits for message in planner.messages)
-        if not request.is_safe or has_commits or planner.stub_calls or request.neighbours:
-            planners.append(planner)
-    return planners
+def _all_trials(request: RequestMessages, max_occurrences: int) -> Iterator[PlannedTrial]:
+    """Yield the trials of `--thorough`: every fault and race that may have a result of its own.
+
+    A message that repeats is tried only at its first `max_occurrences`, except that every commit is tried.
+    """
+    messages = [message for message in request.messages if message.commits or message.nth <= max_occurrences]
+    committing = {message.exchange for message in messages if message.commits}
+    for message in messages:
+        yield from all_faults_at(request, message, is_in_transaction=message.exchange in committing)
+        if request.can_hold(message):
+            yield from (race_at(request, message, against) for against in RACES_WITH_ITSELF)
+    for other in request.neighbours():
+        for first, second in ((request, other), (other, request)):
+            for message in filter(first.can_hold, first.messages):
+                yield race_at(first, message, second.name)
 
 
-def _trials_by_request(planners: list[RequestPlanner]) -> tuple[list[list[PlannedTrial]], list[PlannedTrial]]:
+def _worth_trying(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[RequestMessages]:
+    """Return the requests that may change data, by their method or by what they were seen to do."""
+    requests = []
+    for known in selected:
+        if known.is_only_passed_on:
+            continue
+        request = RequestMessages(warm_up, known)
+        has_commits = any(message.commits for message in request.messages)
+        if not known.is_safe or has_commits or request.stub_calls or known.neighbours:
+            requests.append(request)
+    return requests
+
+
+def _trials_by_request(requests: list[RequestMessages]) -> tuple[list[list[PlannedTrial]], list[PlannedTrial]]:
     """Return the faults and races of each request, and separately the races that rarely find something."""
     by_request, unlikely_races = [], []
     known_requests, known_pairs = set(), set()
-    for planner in planners:
+    for request in requests:
         trials = []
         # A scenario may send the same request in several steps. Only its neighbours differ then.
-        if planner.identity not in known_requests:
-            known_requests.add(planner.identity)
-            trials += [*planner.faults_beside(planners), *planner.races_with_itself()]
+        if request.identity not in known_requests:
+            known_requests.add(request.identity)
+            trials += [*faults_beside(request, requests), *races_with_itself(request)]
         # The distance counts too: of several buyers, only the one just before the first refusal takes the last item.
-        for distance, other in enumerate(planner.neighbours()):
-            pair = planner.identity, other.identity, distance
+        for distance, other in enumerate(request.neighbours()):
+            pair = request.identity, other.identity, distance
             if pair in known_pairs:
                 continue
             known_pairs.add(pair)
-            races = [*planner.races_with(other), *other.races_with(planner)]
-            if planner.creates_data_of(other):
+            races = [*races_with(request, other), *races_with(other, request)]
+            if request.creates_data_of(other):
                 unlikely_races += races[:1]
             else:
                 trials += races
@@ -102,55 +127,29 @@ def _trials_by_request(planners: list[RequestPlanner]) -> tuple[list[list[Planne
     return by_request, unlikely_races
 
 
-def _with_long_holds(warm_up: WarmUp, planners: list[RequestPlanner], plan: list[PlannedTrial]) -> list[PlannedTrial]:
+def _with_long_holds(warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]) -> list[PlannedTrial]:
     """Return the plan with the holds that have `until`.
 
     Each replaces a fixed delay of its message, except for a race, which may end up not injected.
     """
-    chosen = long_holds(warm_up, [planner.request for planner in planners])
-    holds = [RequestPlanner(warm_up, hold.request).long_hold(hold) for hold in chosen]
+    chosen = long_holds(warm_up, [request.known for request in requests])
+    holds = [_trial_for(warm_up, hold) for hold in chosen]
     places = [(each.fault.request, each.fault.when) for each in holds if isinstance(each.fault, HoldTrial)]
     delays = [each for each in plan if isinstance(each.fault, DelayTrial)]
     weaker = [each for each in delays if (each.fault.request, each.fault.trigger) in places]
     return holds + [trial for trial in plan if trial not in weaker]
 
 
-def _failovers(warm_up: WarmUp, planners: list[RequestPlanner]) -> Iterator[PlannedTrial]:
-    """Yield the faults of single replicas. Those that only serve calls have no work that another could take over."""
-    for name, service in warm_up.services.items():
-        places = _steps_to_pause(name, planners) if service.replicas > 1 else []
-        yield from (planner.failover("pause", step) for planner, step in places)
-        if service.may_have_leader:
-            yield from _overtaken_leaders(name, planners)
-        if places:
-            planner, step = places[0]
-            yield from (planner.failover(by, step) for by in _FAILURES if by != "pause")
-            if service.may_have_leader:
-                yield from (planner.failover(by, step, standby=True) for by in _FAILURES)
+def _trial_for(warm_up: WarmUp, hold: LongHold | LongRace) -> PlannedTrial:
+    request = RequestMessages(warm_up, hold.request)
+    if isinstance(hold, LongRace):
+        return race_at(request, hold.message, hold.against, hold.until)
+    return hold_until(request, hold.message, hold.until)
 
 
-def _steps_to_pause(program: str, planners: list[RequestPlanner]) -> _Places:
-    """Return each kind of step that a program takes in the background, in the first request that has it."""
-    places: dict[str, tuple[RequestPlanner, UsualMessage]] = {}
-    for planner in planners:
-        for step in planner.steps_in_background(program)[:MAX_PAUSES]:
-            places.setdefault(str(step), (planner, step))
-    return list(places.values())
-
-
-def _overtaken_leaders(program: str, planners: list[RequestPlanner]) -> list[PlannedTrial]:
-    """Return a pause of the leader for each kind of step, if possible in a race with another request.
-
-    Later requests are preferred, because they most likely change rows that exist already.
-    """
-    by_step: defaultdict[str, list[PlannedTrial]] = defaultdict(list)
-    for planner in reversed(planners):
-        for step in planner.steps_in_background(program)[:MAX_PAUSES]:
-            by_step[str(step)].append(planner.overtaken_leader(step))
-    return [max(trials, key=lambda each: each.fault.race == "together") for trials in by_step.values()]
-
-
-def _once_per_link(warm_up: WarmUp, planners: list[RequestPlanner], plan: list[PlannedTrial]) -> Iterator[PlannedTrial]:
+def _once_per_link(
+    warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]
+) -> Iterator[PlannedTrial]:
     """Yield the faults that test only how a program recovers from the trouble of one link."""
     reset_links = [set(trial.fault.link) for trial in plan if trial.fault.is_reset]
     for source, dest in warm_up.links:
@@ -158,10 +157,10 @@ def _once_per_link(warm_up: WarmUp, planners: list[RequestPlanner], plan: list[P
             continue
         link = {source, dest}
         on_link = []
-        for planner in planners:
-            on_link += [(planner, each) for each in planner.messages if {each.source, each.dest} == link]
+        for request in requests:
+            on_link += [(request, each) for each in request.messages if {each.source, each.dest} == link]
         if link not in reset_links:
-            yield planners[-1].link_reset(source, dest)
+            yield link_reset(requests[-1], source, dest)
         if warm_up.role_of(dest) == "server":
             yield from islice(_bursts(on_link, source), 1)
         yield from islice(_half_opens(on_link), 1)
@@ -172,47 +171,47 @@ def _once_per_link(warm_up: WarmUp, planners: list[RequestPlanner], plan: list[P
 # The possible trials of one kind on a link, the best first.
 
 
-def _bursts(on_link: _Places, source: str) -> Iterator[PlannedTrial]:
+def _bursts(on_link: MessagePlaces, source: str) -> Iterator[PlannedTrial]:
     """Yield a burst of resets at each write, or at each call if there is no write."""
-    calls = [(planner, each) for planner, each in on_link if each.source == source]
-    writes = [(planner, each) for planner, each in calls if each.writes or each.commits]
-    for planner, call in writes or calls:
-        yield planner.reset(call, burst=BURST_RESETS)
+    calls = [(request, each) for request, each in on_link if each.source == source]
+    writes = [(request, each) for request, each in calls if each.writes or each.commits]
+    for request, call in writes or calls:
+        yield reset(request, call, burst=BURST_RESETS)
 
 
-def _half_opens(on_link: _Places) -> Iterator[PlannedTrial]:
+def _half_opens(on_link: MessagePlaces) -> Iterator[PlannedTrial]:
     """Yield a half-open connection at each delivery, which a program that waits without a timeout never notices."""
-    for planner, message in reversed(on_link):
-        if message in planner.deliveries:
-            yield planner.half_open(message)
+    for request, message in reversed(on_link):
+        if message in request.deliveries:
+            yield half_open(request, message)
 
 
-def _hangs(on_link: _Places) -> Iterator[PlannedTrial]:
+def _hangs(on_link: MessagePlaces) -> Iterator[PlannedTrial]:
     """Yield a hold of each answer until its caller gives up, which shows only as a closed connection.
 
     Protocols that chaosctl cannot read, such as gRPC, are left out, because a call may end there without that sign.
     """
-    for planner, message in on_link:
+    for request, message in on_link:
         if message.is_answer and asked_label(message.label) not in (UNREAD_REQUEST, UNREAD_PUSH):
-            yield planner.hang(message)
+            yield hang(request, message)
 
 
 def _once_per_service(
-    warm_up: WarmUp, planners: list[RequestPlanner], plan: list[PlannedTrial]
+    warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]
 ) -> Iterator[PlannedTrial]:
     """Yield a crash of each service that has none, and an outage of each server at which a program waits for work."""
     crashed = {trial.fault.failed_service for trial in plan}
-    waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in planners for each in one.deliveries}
+    waited_at = {dest for _, dest in warm_up.polls} | {each.source for one in requests for each in one.deliveries}
     # A server that hands work on may lose it, so a request with such work comes first.
-    async_first = sorted(planners, key=lambda planner: not planner.request.is_async)
+    async_first = sorted(requests, key=lambda request: not request.known.is_async)
     servers_last = sorted(warm_up.services.items(), key=lambda item: item[1].role == "server")
     for name, service in servers_last:
         if name not in crashed and service.role not in ("stub", "left out"):
-            crashes_at_messages = filter(None, (planner.crash_of(name) for planner in async_first))
-            crash_before_request = planners[-1].crash(name, None)
+            crashes_at_messages = filter(None, (crash_of(request, name) for request in async_first))
+            crash_before_request = crash(requests[-1], name, None)
             yield next(crashes_at_messages, crash_before_request)
         if service.role == "server" and name in waited_at:
-            yield async_first[0].crash(name, None, is_outage=True)
+            yield crash(async_first[0], name, None, is_outage=True)
 
 
 class _Kind(NamedTuple):

@@ -6,63 +6,22 @@ reference runs, and `RequestScope` uses them to tell a request's changes from al
 Only a healthy application is a valid reference. So if a reference run differs after a fault, the runner restarts the
 programs and begins a new *series* of runs. A value counts as varying only if it varies within one series,
 or if it is the name of a process (`process_names.py`).
-
-A row is *foreign* if it carries the ID of an earlier request, and no ID of the requests under test. The *kind* of a
-change is its store, table and verb, such as ("table", "orders", "new"). Its *cells* are the values that differ, and its
-*traits* are further facts, such as the order in an array. A Redis key is a row too, with its name as the `table`. So is
-a call to a *stub*, which stands in for an outside service. What even the idle application uses is *polled*.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
-from fnmatch import fnmatchcase
-from functools import cached_property
 from itertools import chain
 
-from msgspec.structs import replace
-
-from chaosctl.applications.records.trials import Answer, Change, ProcessName, ReferenceRun, Trial, UsualMessage, WarmUp
+from chaosctl.applications.records.changes import CALL_LABEL, Change
+from chaosctl.applications.records.trials import Answer, ReferenceRun, Trial
+from chaosctl.applications.records.warm_up import ProcessName, WarmUp
 from chaosctl.applications.reference.comparison import DataComparison, Kind, Series, kind_of, kinds_of
+from chaosctl.applications.reference.ignore_rules import IgnoreRules
 from chaosctl.applications.reference.process_names import ProcessNames, proven_names
-from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, Trait
+from chaosctl.applications.reference.queues_and_caches import QueuesAndCaches
+from chaosctl.applications.reference.table_names import is_among
 from chaosctl.services.experiment.application_model import covers
-
-
-class LeftOut(StrEnum):
-    """Why a change is not compared, as the report says it."""
-
-    IDLE = "What the idle application changes too"
-    LEASE = "Leases and heartbeats of replicas"
-    QUEUE = "Redis keys that may be a queue"
-    LATE_WORK = "Rows of earlier requests whose work may have been late"
-    NOT_ALWAYS = "Rows of earlier requests that sometimes change without a fault"
-
-
-def bare_name(table: str) -> str:
-    """Return a table as statements name it: without its server, database and schema."""
-    return table.rpartition("/")[2].rpartition(".")[2].lower()
-
-
-def is_among(table: str, names: Collection[str]) -> bool:
-    """Return whether a table or Redis key is among `names`, which are spelled as in the application's messages.
-
-    For example, the name "orders" means the table "db/public.orders", and "cart:*" means the key "cart:{id}".
-    """
-    if table.replace("{id}", "*") in names or table in names:
-        return True
-    bare_table = bare_name(table)
-    for name in names:
-        pattern = bare_name(name)
-        is_too_wide = pattern.startswith("*")  # The key "cart.*" has the bare name "*", which matches any table.
-        if bare_table == pattern or (not is_too_wide and fnmatchcase(bare_table, pattern)):
-            return True
-    return False
-
-
-def tables_among(tables: Iterable[str], names: Collection[str]) -> set[str]:
-    """Return the tables and keys that one of these names means, by the rules of `is_among`."""
-    return {table for table in tables if is_among(table, names)}
 
 
 def is_like(answer: Answer, expected: Sequence[Answer]) -> bool:
@@ -86,8 +45,8 @@ class ReferenceBehavior:
         """The trials so far. They serve only to learn which status values get replaced, and so mean "unfinished"."""
         self.restarts: dict[str, list[Change]] = {}
         """What each program writes when it starts."""
-        self._ignore = [each.replace("[]", "") for each in ignore]  # An array stands for its items too.
-        self._matters = [each.replace("[]", "") for each in matters]
+        self._ignore = IgnoreRules(ignore)
+        self._matters = [each.replace("[]", "") for each in matters]  # An array stands for its items too.
         self._scopes: dict[frozenset[str], tuple[int, RequestScope]] = {}
         self._views: dict[tuple[str, ...], ReferenceBehavior] = {}
 
@@ -148,7 +107,7 @@ class ReferenceBehavior:
     def ignoring(self, names: Sequence[str]) -> "ReferenceBehavior":
         """Return a view that shares all records with this object, but acts as if `expect.ignore` also had `names`."""
         view = self._views.setdefault(
-            tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore, *names], self._matters)
+            tuple(names), ReferenceBehavior(self.warm_up, [*self._ignore.patterns, *names], self._matters)
         )
         # A cached view may be out of date, because callers can replace these attributes.
         view.warm_up = self.warm_up
@@ -158,13 +117,10 @@ class ReferenceBehavior:
         return view
 
     def is_ignored(self, name: str) -> bool:
-        """Return whether `expect.ignore` covers a table, a column or a path such as "orders.doc.tags"."""
-        name = name.replace("[]", "")
-        # The "(entries)" cell has checksums over all paths of its column. So it is ignored if any of those paths is.
-        if name.endswith(ENTRIES):
-            column = name.removesuffix(ENTRIES)
-            return self.is_ignored(column) or self._has_ignored_path(column)
-        return any(covers(pattern, name) for pattern in self._ignore)
+        return self._ignore.is_ignored(name)
+
+    def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
+        return self._ignore.without_ignored(changes)
 
     def matters(self, name: str, *, by_name: bool) -> bool:
         """Return whether `expect.matters` covers a name, or lists a column or field inside it.
@@ -174,37 +130,15 @@ class ReferenceBehavior:
         patterns = set(self._matters) - {"*"} if by_name else self._matters
         return any(covers(pattern, name) or pattern.startswith(f"{name}.") for pattern in patterns)
 
-    def without_ignored(self, changes: Iterable[Change]) -> list[Change]:
-        """Return the changes without ignored tables and cells, and without the updates that are then empty."""
-        if not self._ignore:
-            return list(changes)
-        kept = []
-        for change in changes:
-            if self.is_ignored(change.table):
-                continue
-            cells = {path: pair for path, pair in change.cells.items() if not self.is_ignored(f"{change.table}.{path}")}
-            traits = {name: text for name, text in change.traits.items() if not self._ignores_trait(change.table, name)}
-            is_emptied_update = change.verb == "changed" and change.cells and not cells
-            if not is_emptied_update:
-                kept.append(replace(change, cells=cells, traits=traits))
-        return kept
 
-    def _has_ignored_path(self, column: str) -> bool:
-        """Return whether `expect.ignore` has a path within this column, such as "orders.doc.tags" in "orders.doc"."""
-        for pattern in self._ignore:
-            parts = pattern.split(".")
-            for length in range(1, len(parts) + 1):
-                if fnmatchcase(column, ".".join(parts[:length])):
-                    return True
-        return False
+class LeftOut(StrEnum):
+    """Why a change is not compared, as the report says it."""
 
-    def _ignores_trait(self, table: str, name: str) -> bool:
-        """Return whether a trait, such as "order in doc", is about a column of which any part is ignored."""
-        for prefix in Trait:
-            if name.startswith(prefix):
-                # With the suffix ENTRIES, `is_ignored` asks about all parts of the column.
-                return self.is_ignored(f"{table}.{name.removeprefix(prefix)}{ENTRIES}")
-        return False
+    IDLE = "What the idle application changes too"
+    LEASE = "Leases and heartbeats of replicas"
+    QUEUE = "Redis keys that may be a queue"
+    LATE_WORK = "Rows of earlier requests whose work may have been late"
+    NOT_ALWAYS = "Rows of earlier requests that sometimes change without a fault"
 
 
 class RequestScope:
@@ -213,18 +147,22 @@ class RequestScope:
     `own`             the work of these requests, which is compared with a reference run
     `of_others`       changes to rows of earlier requests, which may be damage
     `why_left_out`    noise such as heartbeats, which the report lists under "Not compared"
+
+    During a purchase, the new order is its own, a worker's heartbeat is noise, and the cancelled order of an earlier
+    purchase is of others. That last row is *foreign*: it has the ID of an earlier request, and none of these requests.
     """
 
     def __init__(self, reference: ReferenceBehavior, requests: frozenset[str]) -> None:
         self._reference = reference
         self._warm_up = reference.warm_up
+        self._queues_and_caches = QueuesAndCaches(reference.warm_up)
         self._runs = [run for run in reference.runs if requests.issuperset(run.requests)]
         self._comparisons: dict[str | None, DataComparison] = {}
 
         changes = list(_changes_of(self._runs))
         self.tables = {change.table for change in changes if not change.is_foreign}
         """The tables that these requests change."""
-        self._kinds_of_requests = kinds_of(_changes_of(reference.runs))
+        self._kinds_of_any_request = kinds_of(_changes_of(reference.runs))
         self._shared_kinds: set[Kind] = set()
         """The kinds of foreign changes that every reference run of one of these requests has.
 
@@ -234,10 +172,10 @@ class RequestScope:
         """The changes to rows of earlier requests that were seen without a fault."""
         # A foreign change that comes only in some runs is tied to no request, so we learn those from all requests.
         for name in {run.requests[0] for run in reference.runs} | requests:
-            always, sometimes = _foreign_changes(reference.runs_of([name]))
-            self._harmless_foreign_changes += sometimes
+            kinds_in_every_run, occasional_changes = _split_foreign_by_regularity(reference.runs_of([name]))
+            self._harmless_foreign_changes += occasional_changes
             if name in requests:
-                self._shared_kinds |= always
+                self._shared_kinds |= kinds_in_every_run
 
     def comparison(self, race: str | None = None) -> DataComparison:
         """Return how changes are compared, as inferred from the runs of single requests and those for this race.
@@ -296,13 +234,16 @@ class RequestScope:
             return LeftOut.IDLE
         if self._is_lease(change):
             return LeftOut.LEASE
-        if self._may_be_queue(change):
+        if self._queues_and_caches.may_be_queue(change):
             return LeftOut.QUEUE
         if self._belongs_to_others(change) and _resembles(change, self._harmless_foreign_changes):
             return LeftOut.NOT_ALWAYS
         if self._may_be_late_work(change):
             return LeftOut.LATE_WORK
         return None
+
+    def is_cache(self, change: Change) -> bool:
+        return self._queues_and_caches.is_cache(change)
 
     def _without_noise(self, changes: Iterable[Change]) -> list[Change]:
         kept = self._reference.without_ignored(changes)
@@ -322,7 +263,7 @@ class RequestScope:
 
         It does if the idle application updates rows of that table, and no reference run adds any.
         """
-        if change.verb != "new" or kind_of(change) in self._kinds_of_requests:
+        if change.verb != "new" or kind_of(change) in self._kinds_of_any_request:
             return False
         heartbeats = kinds_of(each for each in self._warm_up.idle_changes if not each.is_foreign)
         # `idle_stamped` has the tables whose heartbeat only sets a time to now, which makes no change.
@@ -348,86 +289,7 @@ class RequestScope:
             return self._belongs_to_others(change) and not change.is_settled  # Its request was not over.
         # The row has no ID of an earlier request. It may still be an old job that a worker takes from its queue.
         may_be_ours = change.verb == "new" or change.table in self.tables or change.has_own_id
-        return not may_be_ours and is_among(change.table, self.queues)
-
-    # Queues and caches, as the traffic shows them.
-
-    @cached_property
-    def queues(self) -> set[str]:
-        """The tables and keys that a program polls, and that a request with work in the background writes.
-
-        Polling alone does not make a queue, because a program may poll a table only to report a metric.
-        """
-        written: set[str] = set()
-        for request in self._warm_up.requests:
-            if request.is_async:
-                written |= request.writes
-        return written.intersection(self._warm_up.polled)
-
-    def is_cache(self, change: Change) -> bool:
-        """Return whether a change is to a Redis key that only caches data from the tables.
-
-        There are two signs of a cache. Either a safe request, such as a GET, reads and writes the key and also reads a
-        table. Or the key expires, and requests read it but never write it.
-        """
-        requests, tables = self._warm_up.requests, self._warm_up.tables
-        if change.store != "redis" or not tables:
-            return False
-        readers = [request for request in requests if is_among(change.table, request.reads)]
-        writers = [request for request in requests if is_among(change.table, request.writes)]
-        fillers = [request for request in readers if request in writers and request.is_safe]
-        if fillers:
-            return any(tables_among(tables, request.reads) for request in fillers)
-        is_only_read = bool(readers) and not writers
-        return is_only_read and change.expires
-
-    def _may_be_queue(self, change: Change) -> bool:
-        """Return whether a Redis key may belong to a job queue, such as that of Celery."""
-        # A key that is named after a request's ID is that request's data.
-        if change.store != "redis" or "{id}" in change.table:
-            return False
-        # Besides its queues, a queue library keeps internal keys: some that no request uses, and results or heartbeats
-        # that expire. A key like that counts as part of the queue if the application has any queue in Redis.
-        roles = self._roles_by_key.get(change.table, set())
-        may_be_internal = not roles or (change.expires and "worker" in roles)
-        if may_be_internal:
-            return bool(self._queue_keys)
-        return change.table in self._queue_keys
-
-    @cached_property
-    def _non_sql_messages(self) -> list[UsualMessage]:
-        return [each for each in self._warm_up.all_messages() if not each.is_sql]
-
-    @cached_property
-    def _roles_by_key(self) -> dict[str, set[str]]:
-        """The roles, such as "api" and "worker", of the programs that use each Redis key."""
-        roles = defaultdict(set)
-        for message in self._non_sql_messages:
-            for key in (*message.reads, *message.writes):
-                roles[key].add(self._warm_up.role_of(message.caller))
-        return dict(roles)
-
-    @cached_property
-    def _queue_keys(self) -> set[str]:
-        """The Redis keys that make up the application's job queues.
-
-        We start from the keys that are polled, or that programs of different roles use, because work is handed on
-        there. Then we add every key that a Redis script or a worker writes in one message with a key found so far.
-        """
-        # Without a worker, a poll is weaker evidence, so the stricter test of `queues` applies.
-        polled = self._warm_up.polled if self._warm_up.has_worker else self.queues
-        keys = {key for key, roles in self._roles_by_key.items() if key in polled or len(roles) > 1}
-        while linked := self._written_together_with(keys) - keys:
-            keys |= linked
-        return keys
-
-    def _written_together_with(self, keys: set[str]) -> set[str]:
-        written: set[str] = set()
-        for message in self._non_sql_messages:
-            is_bookkeeping = message.label.startswith("script") or self._warm_up.role_of(message.caller) == "worker"
-            if is_bookkeeping and not keys.isdisjoint(message.writes):
-                written.update(message.writes)
-        return written
+        return not may_be_ours and is_among(change.table, self._queues_and_caches.queues)
 
 
 def _repeated_calls(run: ReferenceRun) -> Counter[tuple[str, object]]:
@@ -450,14 +312,14 @@ def _foreign(changes: Iterable[Change]) -> list[Change]:
     return [change for change in changes if change.is_foreign]
 
 
-def _foreign_changes(runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]:
+def _split_foreign_by_regularity(runs: list[ReferenceRun]) -> tuple[set[Kind], list[Change]]:
     """Split the foreign changes of these runs: return the kinds that every run has, and the changes of other kinds."""
     if not runs:
         return set(), []
     rows_by_run = [_foreign(run.changes) for run in runs]
-    always = set.intersection(*(kinds_of(rows) for rows in rows_by_run))
-    sometimes = [row for row in chain.from_iterable(rows_by_run) if kind_of(row) not in always]
-    return always, sometimes
+    kinds_in_every_run = set.intersection(*(kinds_of(rows) for rows in rows_by_run))
+    occasional_changes = [row for row in chain.from_iterable(rows_by_run) if kind_of(row) not in kinds_in_every_run]
+    return kinds_in_every_run, occasional_changes
 
 
 def _resembles(change: Change, others: Iterable[Change]) -> bool:

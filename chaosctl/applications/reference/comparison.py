@@ -1,8 +1,5 @@
 """Which changes does a trial have that a reference run lacks, and the other way round?
 
-A *trial* sends a request with a fault, and a *reference run* sends it without. A *change* is a row that is new, changed
-or gone. Its *cells* have the old and the new value at each *path*, which is a column or a JSON field.
-
 Even without a fault, no two requests write the same values. So each column is compared by the most exact *projection*
 on which all reference runs agree. A projection keeps one aspect of a value, such as by how much it has moved
 (`projections.py`). If `stock.count` went from 10 to 8 in one run and from 8 to 6 in the next,
@@ -19,10 +16,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.applications.records.trials import Cell, Change, Store
+from chaosctl.applications.records.changes import Cell, Change, Pair, Store
+from chaosctl.applications.reference.differences import ENTRIES
 from chaosctl.applications.reference.process_names import ProcessNames
-from chaosctl.applications.reference.projections import PRESENCE, Pair, Projection, projections_for, short_step_s
-from chaosctl.applications.reference.rows import ENTRIES
+from chaosctl.applications.reference.projections import PRESENCE, Projection, projections_for
+from chaosctl.applications.reference.times import possible_drift_s
 
 MAX_CACHED_ROWS = 512
 """How many projected rows are cached. The cache pays off because one verdict looks at each row dozens of times."""
@@ -90,27 +88,80 @@ def cells_at(path: str, changes: Iterable[Change]) -> list[Pair]:
     return [change.cells[path] for change in changes if path in change.cells]
 
 
+class _GroupedRuns:
+    """The changes of the reference runs by kind, to ask on what those runs agree."""
+
+    def __init__(self, all_series: Sequence[Series]) -> None:
+        self._series = [[by_kind(run) for run in series] for series in all_series]
+        self._runs = list(chain.from_iterable(self._series))
+
+    def kinds(self) -> set[Kind]:
+        return {kind for run in self._runs for kind in run}
+
+    def rows_by_run(self, kind: Kind) -> list[list[Change]]:
+        return [run.get(kind, []) for run in self._runs]
+
+    def columns(self) -> set[tuple[Kind, str]]:
+        columns: set[tuple[Kind, str]] = set()
+        for run in self._runs:
+            for change in chain.from_iterable(run.values()):
+                columns.update((kind_of(change), path) for path in change.cells)
+        return columns
+
+    def agree(self, kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
+        """Return whether the rows of one kind measure the same in all runs of each series."""
+        for series in self._series:
+            results = [measure(run.get(kind, [])) for run in series]
+            if any(result != results[0] for result in results):
+                return False
+        return True
+
+    def agree_at(self, kind: Kind, path: str, project: Callable[[Cell, Cell], object]) -> bool:
+        def projected_values(rows: list[Change]) -> Counter[object]:
+            return Counter(project(old, new) for old, new in cells_at(path, rows))
+
+        return self.agree(kind, projected_values)
+
+    def times_with_fixed_step(self) -> set[tuple[Kind, str]]:
+        """Return the times that every run moves by the same short step, as in "extend by five minutes"."""
+        times = set()
+        for kind, path in self.columns():
+            pairs = cells_at(path, chain.from_iterable(self.rows_by_run(kind)))
+            has_short_step = any(possible_drift_s(old, new) for old, new in pairs)
+            if has_short_step and self.agree_at(kind, path, possible_drift_s):
+                times.add((kind, path))
+        return times
+
+
 class DataComparison:
     """Infers from reference runs how to compare each column, and then compares changes in that way."""
 
     def __init__(self, all_series: Sequence[Series], process_names: ProcessNames) -> None:
         self._process_names = process_names
-        # We group the runs twice. With all their cells, they show which times a request moves on purpose.
-        # `without_clock` needs that knowledge, and then gives us the runs without the times that only follow the clock.
-        self._series = [[by_kind(run) for run in series] for series in all_series]
-        self._times_with_fixed_step = {column for column in self._columns() if self._has_fixed_step(*column)}
-        self._series = [[by_kind(self.without_clock(run)) for run in series] for series in all_series]
+        self._times_with_fixed_step = _GroupedRuns(all_series).times_with_fixed_step()
+        self._runs = _GroupedRuns([[self.without_clock(run) for run in series] for series in all_series])
 
         self.varying_counts: dict[Kind, list[int]] = {}
         """For each kind of change whose number of rows varies: that number in each reference run."""
-        for kind in {kind for run in self._runs() for kind in run}:
-            if not self._runs_agree(kind, len):
+        for kind in self._runs.kinds():
+            if not self._runs.agree(kind, len):
                 self.varying_counts[kind] = [len(rows) for rows in self.rows_by_run(kind)]
-        self.projections = {column: self._best_projection(*column) for column in self._columns()}
+        self.projections = {(kind, path): self._best_projection(kind, path) for kind, path in self._runs.columns()}
         """How to compare each kind and path. None means "not at all", for a path that only some runs change."""
         self._cached_project = lru_cache(MAX_CACHED_ROWS)(self._project)
 
-    # Comparing.
+    def _best_projection(self, kind: Kind, path: str) -> Projection | None:
+        """Return the most exact projection on which the reference runs agree, if any."""
+        cells_by_run = [cells_at(path, rows) for rows in self.rows_by_run(kind)]
+        _store, table, _verb = kind
+        for projection in projections_for(cells_by_run, self._process_names.words[table, path]):
+            # ENTRIES has checksums of the items in a JSON column. They are compared exactly or not at all, because the
+            # other paths of that column already compare the parts of the items.
+            if path.endswith(ENTRIES) and not projection.is_exact:
+                continue
+            if self._runs.agree_at(kind, path, projection.apply):
+                return projection
+        return None
 
     def mismatch(self, actual: Sequence[Change], expected: Sequence[Change]) -> Mismatch:
         return Mismatch(surplus=self.subtract(actual, expected), missing=self.subtract(expected, actual))
@@ -159,7 +210,7 @@ class DataComparison:
         for change in changes:
             cells = dict(change.cells)
             for path, (old, new) in change.cells.items():
-                if short_step_s(old, new) and (kind_of(change), path) not in self._times_with_fixed_step:
+                if possible_drift_s(old, new) and (kind_of(change), path) not in self._times_with_fixed_step:
                     del cells[path]
             if len(cells) == len(change.cells):
                 kept.append(change)
@@ -172,15 +223,26 @@ class DataComparison:
         projection = self.projections.get((kind, path))
         return projection is not None and projection.is_exact
 
+    def rows_by_run(self, kind: Kind) -> list[list[Change]]:
+        """Return the changes of one kind in each reference run."""
+        return self._runs.rows_by_run(kind)
+
+    def reference_rows(self, kind: Kind) -> list[Change]:
+        """Return the changes of one kind in all reference runs together."""
+        return list(chain.from_iterable(self.rows_by_run(kind)))
+
     def _project(self, kind: Kind, pairs: tuple[tuple[str, Pair], ...]) -> dict[str, object]:
         _store, table, _verb = kind
         projected = {}
         for path, (old, new) in pairs:
             known_path = self._known_path(kind, path)
-            # A path that no reference run has changed has no projection. We keep its presence, so that it shows as a
-            # difference, unless the update only replaces the name of a process, as "w17" by "w42" after a restart.
-            if_unknown = None if self._process_names.is_renaming(table, known_path, old, new) else PRESENCE
-            if projection := self.projections.get((kind, known_path), if_unknown):
+            if (kind, known_path) in self.projections:
+                projection = self.projections[kind, known_path]
+            elif self._process_names.is_renaming(table, known_path, old, new):
+                continue  # As from "w17" to "w42" after a restart.
+            else:
+                projection = PRESENCE  # No reference run has changed this path, so it must show as a difference.
+            if projection:
                 projected[known_path] = projection.apply(old, new)
         return projected
 
@@ -197,55 +259,3 @@ class DataComparison:
             if (kind, with_wildcard) in self.projections:
                 return with_wildcard
         return path
-
-    # What the reference runs show.
-
-    def rows_by_run(self, kind: Kind) -> list[list[Change]]:
-        """Return the changes of one kind in each reference run."""
-        return [run.get(kind, []) for run in self._runs()]
-
-    def reference_rows(self, kind: Kind) -> list[Change]:
-        """Return the changes of one kind in all reference runs together."""
-        return list(chain.from_iterable(self.rows_by_run(kind)))
-
-    def _runs(self) -> Iterable[dict[Kind, list[Change]]]:
-        return chain.from_iterable(self._series)
-
-    def _columns(self) -> set[tuple[Kind, str]]:
-        columns: set[tuple[Kind, str]] = set()
-        for run in self._runs():
-            for change in chain.from_iterable(run.values()):
-                columns.update((kind_of(change), path) for path in change.cells)
-        return columns
-
-    def _best_projection(self, kind: Kind, path: str) -> Projection | None:
-        """Return the most exact projection on which the reference runs agree, if any."""
-        cells_by_run = [cells_at(path, rows) for rows in self.rows_by_run(kind)]
-        _store, table, _verb = kind
-        for projection in projections_for(cells_by_run, self._process_names.words[table, path]):
-            # ENTRIES has checksums of the items in a JSON column. They are compared exactly or not at all, because the
-            # other paths of that column already compare the parts of the items.
-            if path.endswith(ENTRIES) and not projection.is_exact:
-                continue
-            if self._runs_agree_at(kind, path, projection.apply):
-                return projection
-        return None
-
-    def _has_fixed_step(self, kind: Kind, path: str) -> bool:
-        """Return whether every run moves a time by the same short step, as in "extend by five minutes"."""
-        has_step = any(short_step_s(old, new) for old, new in cells_at(path, self.reference_rows(kind)))
-        return has_step and self._runs_agree_at(kind, path, short_step_s)
-
-    def _runs_agree_at(self, kind: Kind, path: str, project: Callable[[Cell, Cell], object]) -> bool:
-        def projected_values(rows: list[Change]) -> Counter[object]:
-            return Counter(project(old, new) for old, new in cells_at(path, rows))
-
-        return self._runs_agree(kind, projected_values)
-
-    def _runs_agree(self, kind: Kind, measure: Callable[[list[Change]], object]) -> bool:
-        """Return whether the rows of one kind measure the same in all runs of each series."""
-        for series in self._series:
-            results = [measure(run.get(kind, [])) for run in series]
-            if any(result != results[0] for result in results):
-                return False
-        return True

@@ -13,9 +13,10 @@ in one table, and both are new, changed or gone. A *cell* is the value at a *pat
 
 from collections.abc import Iterable, Iterator
 
-from chaosctl.applications.records.trials import Change
+from chaosctl.applications.records.changes import CALL_LABEL, Change
+from chaosctl.applications.reference.cells import LENGTH
 from chaosctl.applications.reference.comparison import DataComparison, Mismatch, by_kind, kinds_of
-from chaosctl.applications.reference.rows import CALL_LABEL, ENTRIES, LENGTH, without_items
+from chaosctl.applications.reference.differences import ENTRIES, without_items
 
 MAX_CANDIDATES = 30
 """How many rows are tried in the search for the most similar row. The limit avoids quadratic time."""

@@ -2,7 +2,7 @@
 
 A word such as the worker ID "w17" looks constant until a crash trial starts a new process. It then differs from the
 reference runs, just as a value that the crash has harmed would. We tell the two apart by what further restarts do to
-the word, and never by the name of its column (`execution/more_references.py` makes these runs):
+the word, and never by the name of its column (`execution/later_runs.py` makes these runs):
 
                         warm-up          a restart    another restart
     a process name      w17  w17  w17    w42          w58  w58
@@ -19,7 +19,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 
-from chaosctl.applications.records.trials import Cell, ProcessName, ReferenceRun
+from chaosctl.applications.records.changes import Cell
+from chaosctl.applications.records.trials import ReferenceRun
+from chaosctl.applications.records.warm_up import ProcessName
 
 
 class ProcessNames:

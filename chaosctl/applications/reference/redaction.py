@@ -12,8 +12,18 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from chaosctl.applications.records.trials import TIME, Cell, Change
-from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ID, MAX_WORDS, ROW_REFERENCE, WORD_WITH_SIGNS
+from chaosctl.applications.records.changes import CALL_LABEL, ROW_REFERENCE, TIME, Cell, Change
+from chaosctl.applications.reference.cells import ID
+
+DIGEST_MARK = "#"
+"""Begins the digest that replaces a word."""
+
+WORD = re.compile(r"[\w<>#]+")
+
+MAX_WORDS = 200
+"""How many words of a text get a digest of their own. The rest share a single digest."""
+WORD_WITH_SIGNS = re.compile(rf"{ID}|{TIME}|[^\w<]*\w+|[^\w<]+|<")
+"""Splits a text without losing a character: each word keeps the spaces and signs before it."""
 
 _TOKEN = re.compile(
     r"(?<![\w+-])"  # Trying each position within a word would take quadratic time.

@@ -29,7 +29,7 @@ class Capacity:
         self._bytes_at_start = available_bytes()
         self._since_s, self._idle_s = time.monotonic(), _idle_s()
 
-    def has_idle_cpu(self) -> bool:
+    def claim_idle_cpu(self) -> bool:
         """Return whether CPU was free in a new window. At most one call per window returns True."""
         elapsed_s = time.monotonic() - self._since_s
         if elapsed_s < WINDOW_S:

@@ -8,16 +8,17 @@ A *difference to review* is a difference in data that neither `expect.matters` n
 repeated too, so that no new search is needed if the user then says that the data matters. These repetitions wait until
 the plan has run, because they decide nothing yet, and only then do we know which trial shows each difference best.
 
-A *worker* stands for one instance of the application. In calls to the pool, `repeats=True` selects the workers that
-repeat suspects, and otherwise those that run the plan. A *cause* is what the suspects of one bug probably share.
+A *cause* is what the suspects of one bug probably share.
 """
 
 from chaosctl.applications.experiment.trials import TrialTable
-from chaosctl.applications.oracle.verdict.causes import group_by_cause, group_reviews
+from chaosctl.applications.oracle.verdict.grouping import group_by_cause
+from chaosctl.applications.oracle.verdict.reviews import group_reviews
 from chaosctl.applications.records.exploration import PlannedTrial, Search
-from chaosctl.applications.search.instance import Try
 from chaosctl.applications.search.pool import WorkerPool
+from chaosctl.applications.search.protocol import RunTrial
 from chaosctl.applications.search.schedule import TrialSchedule
+from chaosctl.applications.search.worker import Duty
 
 TRIES = 3
 """How often a suspect is repeated at most. A race that shows two times in three then shows in 26 of 27 runs."""
@@ -40,7 +41,7 @@ class Confirmer:
 
     def confirmed_trials(self) -> dict[str, PlannedTrial]:
         """Return the repetitions that went wrong again, by name."""
-        return {trial.name: trial for trial, done in self._pool.results(repeats=True) if done.suspect}
+        return {trial.name: trial for trial, done in self._pool.results(Duty.REPEAT) if done.suspect}
 
     def waiting_suspects(self) -> list[str]:
         """Return the name of the next suspect for each cause that is neither confirmed nor given up.
@@ -48,8 +49,8 @@ class Confirmer:
         The first suspect of a cause may not go wrong again, or its symptom may have a `doubt`: a reason why it might
         be no bug. The next suspect of that cause then gets its turn, up to MAX_SUSPECTS_PER_CAUSE.
         """
-        repeated = self._pool.taken_trials(repeats=True)
-        again = {trial.name: done.suspect for trial, done in self._pool.results(repeats=True) if done.suspect}
+        repeated = self._pool.taken_trials(Duty.REPEAT)
+        again = {trial.name: done.suspect for trial, done in self._pool.results(Duty.REPEAT) if done.suspect}
         waiting = []
         for suspects in group_by_cause(self._pool.suspects()).values():
             confirmed = [again[each.name] for each in suspects if each.name in again]
@@ -68,9 +69,9 @@ class Confirmer:
 
         A difference is confirmed if the repetition has the same `choices`, which name the data that differs.
         """
-        repeated = self._pool.taken_trials(repeats=True)
-        first_seen = [suspect for _, done in self._pool.results() for suspect in done.suspects]
-        seen_again = [suspect for _, done in self._pool.results(repeats=True) for suspect in done.suspects]
+        repeated = self._pool.taken_trials(Duty.REPEAT)
+        first_seen = [suspect for _, done in self._pool.results(Duty.PLAN) for suspect in done.suspects]
+        seen_again = [suspect for _, done in self._pool.results(Duty.REPEAT) for suspect in done.suspects]
         waiting = []
         for group in group_reviews(first_seen):
             choices_by_trial = {each.name: each.symptom.choices for each in group.suspects[:MAX_SUSPECTS_PER_CAUSE]}
@@ -82,30 +83,29 @@ class Confirmer:
 
     def is_due(self) -> bool:
         """Return whether a suspect is being repeated or is ready to be. The trials of the plan wait meanwhile."""
-        if any(worker.trial for worker in self._pool.active(repeats=True)):
+        if any(worker.trial for worker in self._pool.active(Duty.REPEAT)):
             return True
-        return self._next_trial() is not None and not self._pool.has_given_up(repeats=True)
+        return self._next_trial() is not None and not self._pool.has_given_up(Duty.REPEAT)
 
     def give_suspect(self) -> None:
         """Give the next suspect to the repeating worker if it is idle. Dismiss that worker if no suspect can come."""
         trial = self._next_trial()
         # More suspects may come as long as a worker runs the plan. A worker that still waits for a machine of the
         # cluster does not count, because it may be waiting for the very machine that the repeating worker occupies.
-        may_more_come = any(worker.has_machine for worker in self._pool.active(repeats=False))
-        for worker in self._pool.active(repeats=True):
+        may_more_come = any(worker.has_machine for worker in self._pool.active(Duty.PLAN))
+        for worker in self._pool.active(Duty.REPEAT):
             if trial and worker.is_idle:
                 # Without known causes, the trial shortens none of its waits.
-                worker.give(trial, Try(trial.name, repetition_of(trial), known_causes=set()))
+                worker.give(trial, RunTrial(trial.name, repetition_of(trial), known_causes=set()))
             elif not (trial or worker.trial or may_more_come):
                 worker.dismiss()
 
     def _next_trial(self) -> PlannedTrial | None:
         """Return the next trial to repeat, or None if there is none, or if the search should end at once."""
-        has_plan = self._schedule.basis is not None
-        if not has_plan or self._schedule.is_verdict_due():
+        if not self._schedule.has_plan or self._schedule.stop_rule.is_verdict_due():
             return None
         names = self.waiting_suspects()
-        if not (names or self._schedule.has_trials()):
+        if not (names or self._schedule.decide_to_go_on()):
             names = self.waiting_reviews()
         if not names:
             return None

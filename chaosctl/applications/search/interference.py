@@ -3,21 +3,17 @@
 Each instance has its own servers and data, but its programs may still use a fixed port or file. There are three signs:
 an instance reports it (`sharing.py`), a second instance does not start, or its warm-up differs from that of the first.
 The trials that may have been disturbed are then run again, and the search goes on with fewer instances.
-
-A `Worker` stands for one instance. It `has_machine` once its process starts, is `up` once the user's scenario has
-passed, and `is_warm` once we have admitted its *warm-up*, in which it watches the application without faults. The first
-warm-up is the `basis` of the plan. A worker with `repeats` runs *suspects* again: the trials that went wrong.
 """
 
 import time
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.search.bookkeeping import Bookkeeper
-from chaosctl.applications.search.instance import Up
 from chaosctl.applications.search.pool import WorkerPool
+from chaosctl.applications.search.protocol import ReadyForTrials
 from chaosctl.applications.search.schedule import TrialSchedule
 from chaosctl.applications.search.sharing import Shares
-from chaosctl.applications.search.worker import Worker
+from chaosctl.applications.search.worker import Duty, Worker
 from chaosctl.runner.result import Failed
 
 
@@ -36,7 +32,7 @@ class InterferenceGuard:
 
     def may_crash(self) -> bool:
         """Return whether a trial may crash a program now."""
-        is_any_starting = any(worker.has_machine and not worker.is_warm for worker in self._pool.active())
+        is_any_starting = any(worker.has_machine and not worker.is_admitted for worker in self._pool.active())
         return self._can_coexist or not is_any_starting
 
     def must_repeat_alone(self) -> bool:
@@ -44,24 +40,24 @@ class InterferenceGuard:
 
         They must if instances share a file, or if an earlier instance that repeated suspects failed or was disturbed.
         """
-        repeaters = [worker for worker in self._pool.workers if worker.repeats]
+        repeaters = [worker for worker in self._pool.workers if worker.duty is Duty.REPEAT]
         return bool(self._record.shared_file) or any(worker.failure or worker.is_disturbed for worker in repeaters)
 
-    def may_start(self, *, repeats: bool) -> bool:
-        """Return whether a new instance may start beside the others. `repeats` says that it would repeat suspects."""
+    def may_start(self, duty: Duty) -> bool:
+        """Return whether a new instance may start beside the others."""
         others = self._pool.present()
         if not others:
             return True
-        if repeats and self.must_repeat_alone():
+        if duty is Duty.REPEAT and self.must_repeat_alone():
             return False
         if self._record.shared_file:
-            if any(worker.repeats for worker in others):
+            if any(worker.duty is Duty.REPEAT for worker in others):
                 return False
-            if not self._schedule.basis:  # Only a whole warm-up shows whether the file is also read.
+            if not self._schedule.has_plan:  # Only a whole warm-up shows whether the file is also read.
                 return False
         if self._can_coexist:
             return True
-        are_all_up = all(worker.up for worker in self._pool.active())
+        are_all_up = all(worker.scenario_passed for worker in self._pool.active())
         is_any_crashing = any(worker.trial and worker.trial.fault.is_crash for worker in others)
         return are_all_up and not is_any_crashing
 
@@ -79,23 +75,23 @@ class InterferenceGuard:
         if shares.why_not_twice:
             self._scale_down(self._pool.workers, since_s, shares.why_not_twice)
         else:
-            repeaters = [worker for worker in self._pool.workers if worker.repeats]
+            repeaters = [worker for worker in self._pool.workers if worker.duty is Duty.REPEAT]
             self._take_back_results(repeaters, since_s)
 
     def note_failed_start(self, worker: Worker, failure: Failed) -> None:
         self._reject(worker, f"another one did not start: {failure.first_line}")
 
-    def admit_workers_like(self, first: Up) -> None:
+    def admit_workers_like(self, first: ReadyForTrials) -> None:
         """Let each worker take trials once its warm-up is over and matches `first`, from which the plan was made."""
         for worker in self._pool.active():
-            if worker.is_warm or not worker.up:
+            latest = worker.warmed_up or worker.scenario_passed
+            if worker.is_admitted or not latest:
                 continue
-            if worker.ran_concurrently and not worker.up.is_like(first):
+            if worker.ran_concurrently and not latest.is_like(first):
                 self._reject(worker, "another one does not work like the first, as with a fixed port")
                 return
-            # A worker reports `up` twice, and only the second report has its warm-up.
-            worker.is_warm = worker.up.warm_up is not None
-            if sum(each.is_warm for each in self._pool.active()) > 1:
+            worker.is_admitted = worker.warmed_up is not None
+            if sum(each.is_admitted for each in self._pool.active()) > 1:
                 self._can_coexist = True
 
     # The response.
@@ -118,11 +114,11 @@ class InterferenceGuard:
 
         basis = self._schedule.basis
         is_plan_in_doubt = basis is not None and basis.ended_s >= since_s
-        is_plan_in_use = bool(self._pool.active() or self._pool.results())
+        is_plan_in_use = bool(self._pool.active() or self._pool.results(Duty.PLAN))
         if is_plan_in_doubt and not is_plan_in_use:
             self._schedule.discard_plan()
 
-        remaining_count = max(1, len(self._pool.active(repeats=False)))
+        remaining_count = max(1, len(self._pool.active(Duty.PLAN)))
         if remaining_count < self._pool.max_workers:
             self._pool.max_workers = remaining_count
             # `record.workers` is the most instances that have run trials at the same time.

@@ -1,20 +1,11 @@
 """Starts the instances of a search, receives their reports, and notes how they end.
 
-The pool has one `Worker` for each instance. Most workers run the trials of the plan. A worker with `repeats` instead
-repeats the *suspects*, which are the trials that went wrong, on new servers.
+An *instance* is one copy of the application with its own servers, and the pool has a `Worker` (worker.py) for each.
 
-An instance is *lost* if it is killed, freezes or fails. Its recorded trials still count, and the trial that it was
-running is given out again. The search always ends, because only a few instances may fail without a result.
+A worker has *failed* if its instance is killed, freezes or reports an error. Its recorded trials still count, and the
+trial that it was running is given out again. The search always ends, because only a few may fail without a result.
 
 Results are kept only in the workers. So dropping a result from its worker is enough to make that trial run again.
-
-An *instance* is one copy of the application, with its own servers. Its worker goes through these states:
-
-    has_machine    its process has started, which may take long on a cluster
-    up             the user's scenario has passed once
-    is_warm        it has watched the application without faults (the *warm-up*), and may take trials
-    is_leaving     it was dismissed, or ends by itself because the application is broken
-    has_ended      its process is gone
 """
 
 import queue
@@ -29,11 +20,23 @@ from msgspec.structs import replace
 from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.encoding import encode
+from chaosctl.applications.records.exploration import PlannedTrial
+from chaosctl.applications.search.archives import unpack
 from chaosctl.applications.search.bookkeeping import Bookkeeper
 from chaosctl.applications.search.capacity import Capacity
-from chaosctl.applications.search.instance import MAX_CACHE_BYTES, Adopt, InstanceStarted, Job, Learn, Report, Up
-from chaosctl.applications.search.instances import Cluster, InstanceEnded, LocalInstance, unpack
-from chaosctl.applications.search.worker import TrialResult, Worker
+from chaosctl.applications.search.cluster import Cluster
+from chaosctl.applications.search.local_instance import LocalInstance
+from chaosctl.applications.search.protocol import (
+    MAX_CACHE_BYTES,
+    InstanceEnded,
+    InstanceStarted,
+    Job,
+    ReadyForTrials,
+    Report,
+    UseTrialCache,
+    UseWarmUpCache,
+)
+from chaosctl.applications.search.worker import Duty, TrialResult, Worker
 from chaosctl.runner.result import Failed
 from chaosctl.support.errors import BadInput
 
@@ -48,7 +51,7 @@ TURN_S = 0.2
 
 
 class WorkerPool:
-    """All workers of a search. In its methods, `repeats=True` selects the workers that repeat suspects."""
+    """All workers of a search."""
 
     def __init__(self, job: Job, cluster: Cluster | None, worker_count: int | None, bookkeeper: Bookkeeper) -> None:
         """Without a `worker_count`, the size of the cluster or the load of this machine limits the pool."""
@@ -75,41 +78,45 @@ class WorkerPool:
         """Return the workers that have not ended."""
         return [worker for worker in self.workers if not worker.has_ended]
 
-    def active(self, *, repeats: bool | None = None) -> list[Worker]:
-        """Return the present workers that are not leaving, by default of both kinds."""
+    def active(self, duty: Duty | None = None) -> list[Worker]:
+        """Return the present workers that are not leaving, with this duty or with any."""
         staying = [worker for worker in self.present() if not worker.is_leaving]
-        if repeats is None:
+        if duty is None:
             return staying
-        return [worker for worker in staying if worker.repeats == repeats]
+        return [worker for worker in staying if worker.duty is duty]
 
-    def failed(self, *, repeats: bool) -> list[Worker]:
-        return [worker for worker in self.workers if worker.failure and worker.repeats == repeats]
+    def failed(self, duty: Duty) -> list[Worker]:
+        return [worker for worker in self.workers if worker.failure and worker.duty is duty]
 
-    def has_given_up(self, *, repeats: bool) -> bool:
-        without_result = [worker for worker in self.failed(repeats=repeats) if not worker.results]
+    def has_given_up(self, duty: Duty) -> bool:
+        without_result = [worker for worker in self.failed(duty) if not worker.results]
         return len(without_result) >= MAX_FAILURES
 
     # What they have done.
 
-    def results(self, *, repeats: bool = False) -> list[TrialResult]:
-        workers = [worker for worker in self.workers if worker.repeats == repeats]
+    def results(self, duty: Duty) -> list[TrialResult]:
+        workers = [worker for worker in self.workers if worker.duty is duty]
         return [result for worker in workers for result in worker.results]
 
     def suspects(self) -> list[Suspect]:
         """Return the trials of the plan that went wrong, except for those that only raise a question for the user."""
-        suspects = [done.suspect for _, done in self.results() if done.suspect]
+        suspects = [done.suspect for _, done in self.results(Duty.PLAN) if done.suspect]
         return [suspect for suspect in suspects if not suspect.symptom.is_question]
 
-    def taken_trials(self, *, repeats: bool = False) -> set[str]:
+    def taken_trials(self, duty: Duty) -> set[str]:
         """Return the names of the trials that must not be given out again.
 
         These are the trials that have run or are running, and any trial during which two instances have failed.
         """
-        finished = {trial.name for trial, _ in self.results(repeats=repeats)}
-        running = {worker.trial.name for worker in self.active(repeats=repeats) if worker.trial}
-        failure_counts = Counter(worker.trial.name for worker in self.failed(repeats=repeats) if worker.trial)
+        finished = {trial.name for trial, _ in self.results(duty)}
+        running = {worker.trial.name for worker in self.active(duty) if worker.trial}
+        failure_counts = Counter(worker.trial.name for worker in self.failed(duty) if worker.trial)
         fatal = {name for name, count in failure_counts.items() if count > 1}
         return finished | running | fatal
+
+    def waiting_trials(self) -> list[PlannedTrial]:
+        taken = self.taken_trials(Duty.PLAN)
+        return [trial for trial in self._bookkeeper.record.plan if trial.name not in taken]
 
     # Starting.
 
@@ -117,10 +124,11 @@ class WorkerPool:
     def is_limited_by_load(self) -> bool:
         return self._capacity is not None
 
-    def has_room(self, *, repeats: bool) -> bool:
+    def has_room(self, duty: Duty) -> bool:
         """Return whether another instance fits beside those that are present.
 
-        An instance that repeats suspects needs no idle CPU, because the other instances begin no trial meanwhile.
+        For the plan, asking uses up a measurement of the idle CPU. An instance that repeats suspects needs no idle CPU,
+        because the other instances begin no trial meanwhile.
         """
         present_count = len(self.present())
         if present_count == 0:
@@ -129,10 +137,12 @@ class WorkerPool:
             return False
         if self._capacity is None:  # The schedule keeps to `max_workers`, and a worker that repeats comes on top.
             return True
-        return (repeats or self._capacity.has_idle_cpu()) and self._capacity.has_memory(present_count)
+        if duty is Duty.PLAN and not self._capacity.claim_idle_cpu():
+            return False
+        return self._capacity.has_memory(present_count)
 
-    def start(self, *, repeats: bool) -> None:
-        worker = Worker(repeats)
+    def start(self, duty: Duty) -> None:
+        worker = Worker(duty)
         job = replace(self._job, results=str(self._results_folder()), is_alone=self.max_workers == 1)
         start_instance = self._cluster.start if self._cluster else LocalInstance
         worker.instance = start_instance(job, lambda report: self._reports.put((worker, report)))
@@ -143,18 +153,18 @@ class WorkerPool:
             for each in present:
                 each.ran_concurrently = True
 
-    def share_warm_up_cache(self, up: Up) -> None:
+    def share_warm_up_cache(self, first: ReadyForTrials) -> None:
         """Send the cache of a finished warm-up to the instances that are starting.
 
         An instance that repeats suspects gets none, because a wrong cache would confirm the finding that it has caused.
         """
-        if not up.cache:
+        if not first.cache:
             return
-        for worker in self.active(repeats=False):
-            is_starting = worker.has_machine and not worker.up
-            if is_starting and not worker.has_cache:
-                worker.has_cache = True
-                worker.instance.send(Learn(up.cache))
+        for worker in self.active(Duty.PLAN):
+            is_starting = worker.has_machine and not worker.scenario_passed
+            if is_starting and not worker.has_warm_up_cache:
+                worker.has_warm_up_cache = True
+                worker.instance.send(UseWarmUpCache(first.cache))
 
     def share_trial_cache(self) -> None:
         """Merge what the instances have learned after their trials, and send it to every idle worker.
@@ -167,7 +177,7 @@ class WorkerPool:
         for worker in self.active():
             if worker.is_idle and worker.trial_cache != cache and len(encode(cache)) <= MAX_CACHE_BYTES:
                 worker.trial_cache = cache
-                worker.instance.send(Adopt(cache))
+                worker.instance.send(UseTrialCache(cache))
 
     # Watching.
 
@@ -188,7 +198,7 @@ class WorkerPool:
 
     def make_room(self) -> None:
         """Dismiss the newest worker of the plan that has no trial, unless a worker is leaving already."""
-        unoccupied = [worker for worker in self.active(repeats=False) if not worker.trial]
+        unoccupied = [worker for worker in self.active(Duty.PLAN) if not worker.trial]
         is_any_leaving = any(worker.is_leaving for worker in self.present())
         if unoccupied and not is_any_leaving:
             unoccupied[-1].dismiss()
@@ -199,39 +209,30 @@ class WorkerPool:
         They stay while an instance for suspects is starting on this machine. The images of a Compose project are
         removed with their last instance, so the new one would have to build them again.
         """
-        is_repeater_starting = any(not worker.up for worker in self.active(repeats=True))
+        is_repeater_starting = any(not worker.scenario_passed for worker in self.active(Duty.REPEAT))
         if is_repeater_starting and not self._cluster:
             return
-        for worker in self.active(repeats=False):
+        for worker in self.active(Duty.PLAN):
             if not worker.trial:
                 worker.dismiss()
 
     def note_ended(self, worker: Worker, ended: InstanceEnded) -> None:
-        """Keep those results of a worker that count, and set its `failure` if it was lost."""
+        """Keep those results of a worker that count, and set its `failure` if it has failed."""
         worker.has_ended = True
         # From a cluster, the run's folder arrives as an archive.
         ended = unpack(ended, self._results_folder(), self._bookkeeper.record.experiment)
         if ended.folder and not worker.folder:
             self._note_folder(worker, Path(ended.folder))
-        failure = ended.failure
-        # Bad input ends the search. During a warm-up, another instance may be to blame, so the caller decides on that,
-        # unless the error names an `override`: a setting with which the search can start again.
-        if failure and failure.exit_code == BadInput.exit_code and (worker.is_warm or failure.override):
-            self.bad_input = failure
+        if ended.failure and _ends_search(ended.failure, worker):
+            self.bad_input = ended.failure
 
         reported_count = len(worker.results)
-        warm_up = worker.up.warm_up if worker.up else None
-        # We usually trust the reported results, but read them back from the recording after a failure. We also do so if
-        # a server was unused: passed trials then count only if the run has finished, which only the recording shows.
-        if ended.failure or (warm_up and warm_up.has_unused_server):
+        # With an unused server, passed trials count only if the run has finished, which only the recording shows.
+        has_unused_server = worker.warmed_up and worker.warmed_up.warm_up.has_unused_server
+        if ended.failure or has_unused_server:
             worker.results = self._bookkeeper.recorded_results(worker)
 
-        if worker.is_disturbed:  # The search itself has ended this worker, so it was not lost.
-            return
-        # A worker that ends unasked is always lost. A leaving worker is lost only if it had trials and then went wrong.
-        has_lost_trials = len(worker.results) < reported_count
-        has_failed_after_trials = bool(ended.failure and worker.results)
-        if has_lost_trials or has_failed_after_trials or not worker.is_leaving:
+        if _has_failed(worker, ended, reported_count):
             worker.failure = ended.failure or Failed("something has interrupted the process that ran it.")
 
     def _results_folder(self) -> Path:
@@ -242,3 +243,20 @@ class WorkerPool:
         worker.folder = folder
         if not self._bookkeeper.saved.folder:
             self._bookkeeper.saved.claim(folder)
+
+
+def _ends_search(failure: Failed, worker: Worker) -> bool:
+    """Return whether the failure is certainly a mistake in the user's input.
+
+    During a warm-up, another instance may be to blame, unless the error names a setting that the application needs.
+    """
+    return failure.exit_code == BadInput.exit_code and (worker.is_admitted or bool(failure.override))
+
+
+def _has_failed(worker: Worker, ended: InstanceEnded, reported_count: int) -> bool:
+    if worker.is_disturbed:  # The search itself has ended it.
+        return False
+    if not worker.is_leaving:  # It has ended unasked.
+        return True
+    has_lost_results = len(worker.results) < reported_count
+    return has_lost_results or bool(ended.failure and worker.results)

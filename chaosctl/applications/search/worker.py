@@ -5,29 +5,45 @@ The name is that of `--workers`. It has nothing to do with the background worker
 
 import time
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.records.exploration import PlannedTrial
-from chaosctl.applications.search.instance import Done, Finish, Try, Up
-from chaosctl.applications.search.instances import Instance
+from chaosctl.applications.search.protocol import Finish, Instance, ReadyForTrials, RunTrial, ScenarioPassed, TrialDone
 from chaosctl.runner.result import Failed
+
+
+class Duty(Enum):
+    """What an instance is for."""
+
+    PLAN = auto()
+    """It runs the trials of the plan."""
+    REPEAT = auto()
+    """It repeats the *suspects*, which are the trials that went wrong, on new servers."""
 
 
 class TrialResult(NamedTuple):
     """A trial of the plan, and what its instance has reported about it."""
 
     trial: PlannedTrial
-    done: Done
+    done: TrialDone
 
 
 @dataclass(eq=False)
 class Worker:
-    """An instance, as its reports describe it. It starts, warms up, runs trials, is dismissed, and ends."""
+    """An instance, as its reports describe it. Over its life, these become true in turn.
 
-    repeats: bool
-    """Whether it repeats suspects, instead of running the trials of the plan."""
+    has_machine        its process has started, which may take long on a cluster
+    scenario_passed    the application has served the user's scenario once
+    warmed_up          it has watched the application without faults
+    is_admitted        that warm-up matches the one from which the plan was made, so it may take trials
+    is_leaving         it was dismissed, or ends by itself because the application is broken
+    has_ended          its process is gone
+    """
+
+    duty: Duty
     instance: Instance = field(init=False)
     """A worker of an earlier command, which `--resume` has read back, has none."""
     folder: Path | None = None
@@ -36,12 +52,12 @@ class Worker:
     since_s: float = field(default_factory=time.monotonic)
     """When it was started, or got its latest trial."""
 
-    up: Up | None = None
-    has_cache: bool = False
+    scenario_passed: ScenarioPassed | None = None
+    warmed_up: ReadyForTrials | None = None
+    has_warm_up_cache: bool = False
     trial_cache: TrialCache = field(default_factory=TrialCache)
     """The last one that it was sent."""
-    is_warm: bool = False
-    """Whether its warm-up is over, and matched the one from which the plan was made."""
+    is_admitted: bool = False
 
     trial: PlannedTrial | None = None
     """The trial that it is running."""
@@ -63,16 +79,16 @@ class Worker:
     @property
     def is_idle(self) -> bool:
         """Whether it is ready for a trial."""
-        return self.is_warm and not self.trial
+        return self.is_admitted and not self.trial
 
-    def give(self, trial: PlannedTrial, order: Try) -> None:
+    def give(self, trial: PlannedTrial, order: RunTrial) -> None:
         """Send the order that runs this trial."""
         self.trial = trial
         self.since_s = time.monotonic()
         self.activity = ""
         self.instance.send(order)
 
-    def note_done(self, done: Done) -> TrialResult:
+    def note_done(self, done: TrialDone) -> TrialResult:
         """Store and return the result of its trial."""
         assert self.trial, "only a trial has a result"
         result = TrialResult(self.trial, done)
@@ -87,7 +103,7 @@ class Worker:
     def dismiss(self, *, is_urgent: bool = False) -> None:
         """Let it finish its run. During the warm-up it takes no such order, so it is interrupted instead."""
         self.is_leaving = True
-        if self.is_warm and not is_urgent:
+        if self.is_admitted and not is_urgent:
             self.instance.send(Finish())
         else:
             self.instance.interrupt()

@@ -51,7 +51,7 @@ class Effect:
     """Drop all messages, including those in transit."""
     reset: float = 0.0
     """Probability that a message is dropped and its connection is reset."""
-    forgets: bool = False
+    is_half_open: bool = False
     """The server forgets a connection without telling its client: in place of a reset, or else each that is open."""
     resets_idle: bool = False
     """Also reset the connections that carry no data. Their server then frees the locks of those sessions."""

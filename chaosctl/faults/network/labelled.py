@@ -73,8 +73,6 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """When a client first sent the newest of the requests in `ids`. None if none was sent since the load began."""
     faults: set[int] = msgspec.field(default_factory=set)
     """The faults that have affected it so far, by their numbers in faults.jsonl."""
-    is_lost_silently: bool = False
-    """A fault sets this if the server is to forget the connection, where it would otherwise be reset."""
     refusal_status: int = 0
     """A fault sets this to the HTTP status with which the proxy is to answer it in place of the server."""
     pause: Hold | None = None

@@ -8,9 +8,6 @@ Suppose that a partition and a delay both select a message. The partition is a *
 selects, so it decides alone. `route` returns that decision as a `Delivery`, which names the partition by its number in
 faults.jsonl (`Effect.occurrence`), so that the message log can show the cause.
 
-With `network.ordered`, no message overtakes another on its link. It waits behind any earlier one that is slow or held,
-whatever their types are (head-of-line blocking). A lost message blocks nothing, so it leaves a gap.
-
 Programs that talk over TCP need two additions. The TCP proxy, which forwards their connections, calls `intercept` for
 each message that it recognises in a stream. And a run may have a `PacketNetwork`, a process that forwards the IP
 packets between nodes. This class then passes each effect on to that process.
@@ -30,6 +27,7 @@ from chaosctl.experiment.model import NetworkTable
 from chaosctl.faults.network.effect import Effect, HeldMessage
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.link import LinkEnds, Links, MessageInTransit
+from chaosctl.faults.network.ordered_links import OrderedLinks
 from chaosctl.support.units import to_ns
 
 TCP_DATA = "tcp"
@@ -44,6 +42,33 @@ RESET: Final = "reset"
 """`Delivery.dropped` of a message whose connection must be reset."""
 
 
+class Delivery(msgspec.Struct, gc=False):
+    """The network's decision about one message."""
+
+    deliver_at: tuple[int, ...]
+    """Arrival times in ns. Empty if the message is dropped or held."""
+    dropped: DropCause | None = None
+    """Why the message is dropped, if it is."""
+    faults: tuple[int, ...] = ()
+    """Numbers of the occurrences that affected it."""
+    held: bool = False
+    """Whether a fault holds the message back. `Network.remove_effect` then returns a new decision later."""
+    body_changes: tuple[Effect, ...] = ()
+    """Effects whose `change` the caller must apply to the body."""
+
+
+class Interception(msgspec.Struct, frozen=True, gc=False):
+    """The network's decision about one message inside a TCP stream."""
+
+    delay_ns: int = 0
+    ends_connection: bool = False
+    is_silent: bool = False
+    """Whether the server is to forget the connection that ends. Otherwise it is reset."""
+
+
+_UNTOUCHED = Interception()
+
+
 class Network:
     """All links of a run, and the active effects on them. `table` and `placement` are those of `Links`."""
 
@@ -52,14 +77,12 @@ class Network:
         self.topology = self._links.topology
         self._random = random
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
-        self._is_ordered = bool(table.ordered)
-        # The latest arrival time on each ordered link on which a message has ever had to wait.
-        self._last_arrival_ns: dict[LinkEnds, int] = {}
-        # For each ordered link, the effect that holds its messages. A single effect holds all, to keep their order.
-        self._holders: dict[LinkEnds, Effect] = {}
+        self._ordered = OrderedLinks() if table.ordered else None
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []  # A subset of the effects.
         self._packet_network: PacketNetwork | None = None
+
+        # What the TCP proxy and the runner tell each other about connections.
         self.connected_nodes: set[str] = set()
         """The nodes that the TCP proxy has forwarded a connection to. The runner reports servers that nobody used."""
         self.used_links: set[LinkEnds] = set()
@@ -96,29 +119,30 @@ class Network:
         if self._effects and message.source != message.dest:  # No fault separates a node from itself.
             effects = [effect for effect in self._effects if effect.selects(message)]
             # On an ordered link, even a message that no effect selects must wait behind those that are held.
-            if effects or (message.source, message.dest) in self._holders:
+            if effects or (self._ordered and (message.source, message.dest) in self._ordered.holders):
                 return self._apply_effects(message, now_ns, effects)
 
         link = self._links[message.source, message.dest, message.type]
-        if link.fixed_ns is not None and not self._is_ordered:
+        if link.fixed_ns is not None and not self._ordered:
             return Delivery((now_ns + link.fixed_ns,))
         times = link.arrival_times(now_ns, self._random)
-        return Delivery(self._in_order(message, times, now_ns)) if times else Delivery((), dropped="loss")
+        if not times:
+            return Delivery((), dropped="loss")
+        return Delivery(self._ordered.arrivals(message, times, now_ns) if self._ordered else tuple(times))
 
-    def intercept(self, labelled: LabelledMessage) -> int | None:
-        """Apply the effects that select a message inside a TCP stream. Return its delay in ns, or None for a reset.
+    def intercept(self, labelled: LabelledMessage) -> Interception:
+        """Apply the effects that select a message inside a TCP stream.
 
         The proxy afterwards passes the message's bytes to `route`, like all other bytes. The latency of the link and
         all other effects apply there, so this method must not apply them too.
 
-        The rest of the decision is written into `labelled`: which faults have hit it, the status with which to refuse
-        it, and whether a reset is silent.
+        The faults that have hit the message, and any status with which to refuse it, are noted in `labelled`.
         """
         if not self._effects:
-            return 0
+            return _UNTOUCHED
         message = MessageInTransit(labelled.id, labelled.source, labelled.dest, type=labelled.label, size=0)
         delay_ns = 0
-        is_reset = False
+        ending: Interception | None = None
         for effect in self._effects:
             # A burst of resets wants only the messages that carry the ID of a client's request. A status can answer
             # only an HTTP request or a mail. We ask `selects` last, because it also counts the message.
@@ -134,12 +158,11 @@ class Network:
                 effect.affected_count += 1
                 labelled.faults.add(effect.occurrence)
             elif self._random.random() < effect.reset:
-                is_reset = True
-                labelled.is_lost_silently = effect.forgets
+                ending = Interception(ends_connection=True, is_silent=effect.is_half_open)
                 effect.affected_count += 1
                 labelled.faults.add(effect.occurrence)
             self._notify_spent([effect])
-        return None if is_reset else delay_ns
+        return ending or Interception(delay_ns)
 
     def rank(self, message: MessageInTransit, due_ns: int) -> int:
         """Return a pseudo-random sort key for messages that arrive in the same nanosecond.
@@ -209,9 +232,9 @@ class Network:
             affects_packets = self._packet_network.add_effect(effect)
             if affects_packets and effect.is_packet_level:
                 return  # The effect must not also lose or duplicate the requests of clients. See `delegate_to`.
-        # A half-open fault (`forgets`) and some resets also hit connections that carry no data, which `route` never
-        # sees. With a label, they instead wait for that message.
-        if (effect.forgets or effect.resets_idle) and not effect.selects_by_label:
+        # A half-open fault and some resets also hit connections that carry no data, which `route` never sees. With a
+        # label, they instead wait for that message.
+        if (effect.is_half_open or effect.resets_idle) and not effect.selects_by_label:
             self.end_connections(effect)
         self._effects.append(effect)
         if effect.cut:
@@ -226,7 +249,8 @@ class Network:
         self._effects.remove(effect)
         if effect.cut:
             self._cuts.remove(effect)
-        self._holders = {ends: holder for ends, holder in self._holders.items() if holder is not effect}
+        if self._ordered:
+            self._ordered.release(effect)
         return [(held.message, self._release(held, effect, now_ns)) for held in effect.held_messages]
 
     def _release(self, held: HeldMessage, held_by: Effect, now_ns: int) -> Delivery:
@@ -258,13 +282,11 @@ class Network:
             self._notify_spent(effects)
             return self._drop(RESET, resetting)
 
-        ends = (message.source, message.dest)
-        holding = self._holders.get(ends) or next((effect for effect in effects if effect.held), None)
+        holding = next((effect for effect in effects if effect.held), None)
+        if self._ordered:
+            holding = self._ordered.choose_holder(message, holding, now_ns)
         # A hold does not call `_notify_spent`, because the message returns to these effects when it is released.
         if holding is not None:
-            if self._is_ordered:
-                self._holders[ends] = holding
-                self._last_arrival_ns.setdefault(ends, now_ns)  # Tells `_in_order` that a message has waited here.
             if message.id != NOT_KEPT:
                 holding.held_messages.append(HeldMessage(message, effects))
             holding.affected_count += 1
@@ -297,26 +319,11 @@ class Network:
         self._notify_spent(effects)
 
         return Delivery(
-            deliver_at=self._in_order(message, times, now_ns),
+            deliver_at=self._ordered.arrivals(message, times, now_ns) if self._ordered else tuple(times),
             dropped=None if times else "loss",
             faults=tuple(faults),
             body_changes=tuple(effect for effect in effects if effect.change is not None),
         )
-
-    def _in_order(self, message: MessageInTransit, times_ns: list[int], now_ns: int) -> tuple[int, ...]:
-        """Return the arrival times of a message. On an ordered link, none is before that of an earlier message."""
-        if not self._is_ordered or not times_ns:
-            return tuple(times_ns)
-        ends = (message.source, message.dest)
-        # If nothing has ever waited on this link, a message without latency cannot overtake another.
-        if ends not in self._last_arrival_ns and max(times_ns) <= now_ns:
-            return tuple(times_ns)
-        # The message must arrive later than now. Otherwise the caller would deliver it at once, ahead of an earlier
-        # message whose timer is due but has not fired yet.
-        earliest_ns = max(self._last_arrival_ns.get(ends, 0), now_ns + 1)
-        ordered_ns = tuple(max(time_ns, earliest_ns) for time_ns in times_ns)
-        self._last_arrival_ns[ends] = max(ordered_ns)
-        return ordered_ns
 
     def _cuts_of(self, message: MessageInTransit) -> list[Effect]:
         return [cut for cut in self._cuts if cut.matches(message.source, message.dest, message.type)]
@@ -328,21 +335,6 @@ class Network:
                 callback = effect.on_spent
                 effect.on_spent = None
                 callback()
-
-
-class Delivery(msgspec.Struct, gc=False):
-    """The network's decision about one message."""
-
-    deliver_at: tuple[int, ...]
-    """Arrival times in ns. Empty if the message is dropped or held."""
-    dropped: DropCause | None = None
-    """Why the message is dropped, if it is."""
-    faults: tuple[int, ...] = ()
-    """Numbers of the occurrences that affected it."""
-    held: bool = False
-    """Whether a fault holds the message back. `Network.remove_effect` then returns a new decision later."""
-    body_changes: tuple[Effect, ...] = ()
-    """Effects whose `change` the caller must apply to the body."""
 
 
 class PacketNetwork(Protocol):

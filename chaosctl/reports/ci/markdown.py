@@ -118,7 +118,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
         yield table(fault_timeline.table(run.recording), (LEFT, RIGHT, LEFT, LEFT))
         for entry in fault_timeline.opened:
             rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
-            yield table([("Time", entry.row.fault), *rows], (RIGHT, LEFT))
+            yield table([("Time", entry.cells.fault), *rows], (RIGHT, LEFT))
     elif facts := summary.facts:
         yield table([("Time", "Fact"), *fact_rows(run, facts)], (RIGHT, LEFT))
     yield from map(escape, [*summary.remarks, *summary.limits])

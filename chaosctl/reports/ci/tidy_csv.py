@@ -125,7 +125,7 @@ def runs_of_sweep(sweep: "Sweep", variant: str, label: Sequence[LabelPart] = ())
         elif result.is_disturbed:
             caveat = "busy-machine"
         yield MeasuredRun(name, variant, result.seed, result.verdict, caveat, result.folder, label, values)
-    for seed in sorted(sweep.job_failures):
+    for seed in sorted(sweep.worker_crashes):
         yield MeasuredRun(name, variant, seed, label=label)
 
 

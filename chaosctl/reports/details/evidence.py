@@ -25,7 +25,7 @@ from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
 from chaosctl.reports.details.harms import distinct_causes, failed_checks
-from chaosctl.reports.sequence.excerpt import excerpt_of_failure
+from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
 from chaosctl.reports.sequence.words import request_words
 from chaosctl.reports.wording.commands import run_argument
@@ -154,7 +154,7 @@ def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | N
     if flow and not check.evidence[0].faults:
         # The check cites a request but names no fault, so blame the faults that the request met on its path.
         return _list_faults(flow.faults, recording)
-    return _list_faults(excerpt_of_failure(recording, check).faults, recording)
+    return _list_faults(scope_of_failure(recording, check).faults, recording)
 
 
 def _list_faults(faults: Sequence[FaultPeriod], recording: Recording) -> str:

@@ -21,10 +21,10 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
-from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
+from chaosctl.analysis.verdict.losses import Miss, are_one_cause, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.excerpt import excerpt_of_failure
+from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 
 
 class BlamedFaults(NamedTuple):
@@ -49,25 +49,38 @@ class FoundHarm(NamedTuple):
 
 def found_harms(run: StoredRun) -> list[FoundHarm]:
     """Return the harm of the failed checks in their order, and then the harm that was only counted."""
-    counts = _counted_harms(run)
+    phrase_by_kind = _counted_harms(run)
     failed = {name: check for name, check in failed_checks(run).items() if is_about_consistency(check)}
-    harms: dict[str, FoundHarm] = {}
+    harms: list[FoundHarm] = []
     for name, check in failed.items():
-        if check.harm is None:
-            continue
-        kinds = [kind for kind in check.harm.counted_as if kind in counts]
-        for kind in kinds:
-            if counts[kind] not in harms:
-                harms[counts[kind]] = FoundHarm(counts[kind], name, _causes_of_count(run, kind, check), kind)
-        if not kinds and check.harm.text not in harms:
-            harms[check.harm.text] = FoundHarm(check.harm.text, name, [cause_of_check(run.recording, check)])
-
+        harms += _harms_of_check(name, check, phrase_by_kind)
     if failed and not harms:  # A rule of a protocol is broken, and no client has suffered from that yet.
-        name, check = next(iter(failed.items()))
-        harms[name] = FoundHarm(f"{name} violated", name, [cause_of_check(run.recording, check)])
-    for kind, text in counts.items():
-        harms.setdefault(text, FoundHarm(text, counted_as=kind))
-    return list(harms.values())
+        name = next(iter(failed))
+        harms.append(FoundHarm(f"{name} violated", name))
+    harms += [FoundHarm(phrase, counted_as=kind) for kind, phrase in phrase_by_kind.items()]
+
+    first_by_text: dict[str, FoundHarm] = {}
+    for harm in harms:
+        first_by_text.setdefault(harm.text, harm)
+    return [harm._replace(causes=_causes_of(run, harm)) for harm in first_by_text.values()]
+
+
+def _harms_of_check(name: str, check: CheckResult, phrase_by_kind: dict[CountedHarm, str]) -> list[FoundHarm]:
+    """Return the counts that stand for a failed check, or else its own words."""
+    if check.harm is None:
+        return []
+    kinds = [kind for kind in check.harm.counted_as if kind in phrase_by_kind]
+    if not kinds:
+        return [FoundHarm(check.harm.text, name)]
+    return [FoundHarm(phrase_by_kind[kind], name, counted_as=kind) for kind in kinds]
+
+
+def _causes_of(run: StoredRun, harm: FoundHarm) -> Sequence[BlamedFaults]:
+    if not harm.check:
+        return ()
+    if harm.counted_as and (causes := causes_of_metric(run.recording, harm.counted_as)):
+        return causes
+    return [cause_of_check(run.recording, failed_checks(run)[harm.check])]
 
 
 def ruled_out_harms(run: StoredRun) -> list[str]:
@@ -125,6 +138,18 @@ def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, BlamedFaults]]:
     return causes
 
 
+def blamed_faults(run: StoredRun) -> list[FaultPeriod]:
+    """Return the faults that caused the failed checks.
+
+    If any of several independent faults may have done a harm, none of them is blamed for that harm.
+    """
+    faults: list[FaultPeriod] = []
+    for _harm, cause in distinct_causes(run):
+        if are_one_cause(run.recording, cause.faults):
+            faults += cause.faults
+    return faults
+
+
 def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:
     """Return the causes of the lost writes or the stale reads, if reads show them. Other metrics have none."""
     misses = []
@@ -154,7 +179,7 @@ def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
     else:
         blamed = blamed_fault(check, recording)
     if blamed:
-        return BlamedFaults(step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns))
+        return BlamedFaults(_faults_acting_with(recording, blamed))
 
     # If the system never served again, the check has no wrong answer to cite. In a stepwise run, we then blame the step
     # from which the system did not recover.
@@ -169,7 +194,12 @@ def cause_of_check(recording: Recording, check: CheckResult) -> BlamedFaults:
     # We cannot follow the messages of real programs back from the failure, so any fault may be the cause.
     if recording.info.has_real_programs and len(faults) > 1:
         return BlamedFaults(faults)
-    return BlamedFaults(tuple(excerpt_of_failure(recording, check).faults))
+    return BlamedFaults(tuple(scope_of_failure(recording, check).faults))
+
+
+def _faults_acting_with(recording: Recording, blamed: FaultPeriod) -> tuple[FaultPeriod, ...]:
+    """Return the faults of a fault's step, or else those that were active when it began."""
+    return step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns)
 
 
 def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
@@ -191,10 +221,6 @@ def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
     if damaging and damaging.value:
         phrases["damaging-writes"] = f"{count_text(int(damaging.value), 'write')} of an old leader accepted"
     return phrases
-
-
-def _causes_of_count(run: StoredRun, kind: CountedHarm, check: CheckResult) -> list[BlamedFaults]:
-    return causes_of_metric(run.recording, kind) or [cause_of_check(run.recording, check)]
 
 
 def _noun(run: StoredRun) -> str:

@@ -27,7 +27,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import error_text
-from chaosctl.analysis.verdict.decide import skipped_checks
+from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.reports.timeline.steps import ineffective_faults

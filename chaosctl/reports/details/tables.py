@@ -29,7 +29,7 @@ from chaosctl.analysis.metrics.demand import Result, demand_of
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,
-    format_bounds,
+    format_limits,
     format_measured,
     join_nonempty,
     region_label,
@@ -106,7 +106,7 @@ def threshold_name(threshold: ThresholdResult) -> str:
 def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     """Return "94.2 %, threshold: at least 95 % (412 samples)"."""
     unit = unit_of(run, threshold.metric)
-    required = f"threshold: {format_bounds(threshold.min, threshold.max, unit, strict=threshold.strict)}"
+    required = f"threshold: {format_limits(threshold.min, threshold.max, unit, strict=threshold.strict)}"
     if threshold.value is None:
         return printable(join_nonempty(": ", f"not measured, {required}", threshold.why))
     value = join_nonempty(" ", format_measured(threshold, unit), time_share_words(run, threshold.metric))
@@ -152,7 +152,7 @@ def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> 
     has_availability = "availability" in shown_metrics
     if zeros:
         yield f"Zero throughout: {'; '.join(zeros)}."
-    if has_availability and (ready_ns := demand_of(run.recording).startup_end_ns):
+    if has_availability and (ready_ns := demand_of(run.recording).startup.end_ns):
         yield f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability."
     if info.grace and "operations" in shown_metrics:
         yield "Counts include the grace period. Overall shares, rates and latencies do not."

@@ -4,7 +4,7 @@
 - sweep_page.py and compare_page.py render the commands that make many runs. They build their pages
   from the tables and charts in search_page.py.
 - index.py and trends.py render the overview of a results folder.
-- sequence.py, log.py and states.py collect what templates/page.js draws as a sequence diagram.
+- sequence.py, log.py, log_steps.py and states.py collect what templates/page.js draws as a sequence diagram.
 - The other modules compute the coordinates of SVG pictures.
 
 The markup is in templates/. Jinja escapes every value, because the tested programs write part of the text.

@@ -14,6 +14,7 @@ It is rendered from the command's JSON document, which calls each variant a colu
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
+from typing import NamedTuple
 
 from chaosctl.analysis.history.files.search_documents import (
     ColumnSummary,
@@ -45,6 +46,7 @@ from chaosctl.reports.html.search_page import (
 )
 from chaosctl.reports.searches import Headline, compare_answer, compare_text
 from chaosctl.reports.searches.compare_text import ComparisonRow
+from chaosctl.reports.searches.contrasts import main_contrasts, number_of
 from chaosctl.reports.searches.range_text import axis_title
 from chaosctl.reports.wording.formatting import (
     PHASE_LABELS,
@@ -56,25 +58,10 @@ from chaosctl.reports.wording.formatting import (
 )
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.value_range import Axis
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S, to_ns
-
-TOTALS = (
-    ("availability", ("availability", "faults"), "during faults"),
-    ("availability", ("availability", "all"), "overall"),
-    ("majority side", ("availability", "faults", "majority"), "during faults"),
-    ("minority side", ("availability", "faults", "minority"), "during faults"),
-    ("larger side", ("availability", "faults", "majority"), "during faults"),
-    ("smaller side", ("availability", "faults", "minority"), "during faults"),
-    ("stale reads", ("stale-reads", "all"), "of all reads"),
-    ("lost writes", ("lost-writes", "all"), "in all"),
-)
-"""Which number to print beside the strip of a series.
-
-Each entry has the name of the series, the key of a metric (its name, phase and slice), and the words that follow the
-number. If a series has several entries, we use the first whose metric was measured.
-"""
 
 
 def compare_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
@@ -135,7 +122,7 @@ def _variant_label(column: ColumnSummary) -> str:
 
 def _has_failed(column: ColumnSummary) -> bool:
     verdicts = column["verdicts"]
-    return "fail" in verdicts or "broken" in verdicts or bool(column["died"])
+    return "fail" in verdicts or RUN_ERROR_VERDICT in verdicts or bool(column["died"])
 
 
 def _row_texts(rows: Iterable[ComparisonRow]) -> list[tuple[str, ...]]:
@@ -194,12 +181,33 @@ def _spans(series: Series, window_ns: int, scale: Scale, highest: float) -> Iter
         yield AvailabilitySpan(left, round(right - left, 2), value / highest, text)
 
 
-def _total(series: Series, column: int, document: CompareDocument) -> str:
-    """Return the median that sums a series up."""
-    values = {(one["metric"], one["phase"], *one["slice"]): one for one in document["metrics"]}
-    for name, key, words in TOTALS:
-        if name == series["name"] and key in values and (value := values[key]["values"][column]):
-            return join_nonempty(" ", format_median(value, values[key]["unit"], at_least="at least"), words)
+class _Total(NamedTuple):
+    """A metric whose median is printed beside the strip of a series, and the words that follow that number."""
+
+    words: str
+    metric: str
+    phase: str
+    slice: tuple[str, ...] = ()
+
+
+TOTALS_BY_SERIES = {
+    "availability": [_Total("during faults", "availability", "faults"), _Total("overall", "availability", "all")],
+    "majority side": [_Total("during faults", "availability", "faults", ("majority",))],
+    "minority side": [_Total("during faults", "availability", "faults", ("minority",))],
+    "larger side": [_Total("during faults", "availability", "faults", ("majority",))],
+    "smaller side": [_Total("during faults", "availability", "faults", ("minority",))],
+    "stale reads": [_Total("of all reads", "stale-reads", "all")],
+    "lost writes": [_Total("in all", "lost-writes", "all")],
+}
+
+
+def _total(series: Series, column_index: int, document: CompareDocument) -> str:
+    """Return the first total of a series that this variant has measured."""
+    metrics_by_key = {(one["metric"], one["phase"], tuple(one["slice"])): one for one in document["metrics"]}
+    for total in TOTALS_BY_SERIES.get(series["name"], []):
+        metric = metrics_by_key.get((total.metric, total.phase, total.slice))
+        if metric and (value := metric["values"][column_index]):
+            return join_nonempty(" ", format_median(value, metric["unit"], at_least="at least"), total.words)
     return "" if series["kind"] == "fault" else "not measured"
 
 
@@ -208,14 +216,14 @@ def _total(series: Series, column: int, document: CompareDocument) -> str:
 
 def _metric_charts(document: CompareDocument) -> Iterator[BarChart | LineChart]:
     columns = document["columns"]
-    axis = _varied_number(columns)
+    x_index = _index_of_x_part(columns)
     for number, metric in enumerate(_plotted_metrics(document)):
         title = f"{compare_text.slice_label(metric, columns)}, {PHASE_LABELS[metric['phase']]}"
         note = SPREAD_NOTE if number == 0 else ""
-        if axis is None:
+        if x_index is None:
             yield BarChart(title, list(_bars(metric, columns)), note)
         else:
-            yield _line_chart(title, metric, columns, axis, note)
+            yield _line_chart(title, metric, columns, x_index, note)
 
 
 def _plotted_metrics(document: CompareDocument) -> list[ComparedMetric]:
@@ -223,7 +231,7 @@ def _plotted_metrics(document: CompareDocument) -> list[ComparedMetric]:
 
     If there are neither, return the metrics of the table whose medians are not all equal.
     """
-    in_answer = [contrast.metric for contrast in compare_answer.main_contrasts(document)]
+    in_answer = [contrast.row for contrast in main_contrasts(document)]
     in_table = list(compare_text.select_metrics(document))
     metrics = []
     for name in document["named_metrics"]:
@@ -248,7 +256,7 @@ def _has_different_medians(metric: ComparedMetric) -> bool:
 
 
 def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[Bar]:
-    axis_end = _round_values(metric)[-1]
+    axis_end = _ticks_of(metric)[-1]
     for column, value in zip(columns, metric["values"], strict=True):
         label = _variant_label(column)
         if value:
@@ -258,7 +266,7 @@ def _bars(metric: ComparedMetric, columns: Sequence[ColumnSummary]) -> Iterator[
             yield Bar(label, 0, axis_end, "not measured")
 
 
-def _varied_number(columns: Sequence[ColumnSummary]) -> int | None:
+def _index_of_x_part(columns: Sequence[ColumnSummary]) -> int | None:
     """Return which part of the variants' labels to use as the x axis of line charts, or None to draw bars.
 
     A label has a part for each varied setting, as in "lossy clients=4". We choose the numeric setting with the most
@@ -267,19 +275,19 @@ def _varied_number(columns: Sequence[ColumnSummary]) -> int | None:
     counts = {}
     labels = [column["label"] for column in columns]
     for position, parts in enumerate(zip(*labels, strict=True)):
-        numbers = {compare_answer.number_of(part) for part in parts}
+        numbers = {number_of(part) for part in parts}
         if None not in numbers and len(numbers) > 2:
             counts[position] = len(numbers)
     return max(counts, key=counts.__getitem__, default=None)
 
 
 def _line_chart(
-    title: str, metric: ComparedMetric, columns: Sequence[ColumnSummary], axis: int, note: str
+    title: str, metric: ComparedMetric, columns: Sequence[ColumnSummary], x_index: int, note: str
 ) -> LineChart:
-    """Plot a metric over the part `axis` of the labels. Columns that agree in all other parts share a curve."""
-    x_title, x_of = _x_axis([column["label"][axis] for column in columns])
+    """Plot a metric over the part of the labels at `x_index`. Columns that agree in all other parts share a curve."""
+    x_title, x_by_value = _x_axis([column["label"][x_index] for column in columns])
     unit = metric["unit"]
-    ticks = _round_values(metric)
+    ticks = _ticks_of(metric)
 
     def y_of(value: float) -> float:
         return chart_y((value - ticks[0]) / (ticks[-1] - ticks[0]))
@@ -287,7 +295,8 @@ def _line_chart(
     points_by_label: dict[str, list[CurvePoint]] = {}
     for column, value in zip(columns, metric["values"], strict=True):
         label = column["label"]
-        other_parts = label[:axis] + label[axis + 1 :]
+        x_part = label[x_index]
+        other_parts = label[:x_index] + label[x_index + 1 :]
         points = points_by_label.setdefault(label_text(other_parts) or column["experiment"], [])
         if value:
             marks = []
@@ -298,24 +307,24 @@ def _line_chart(
             text = f"{_variant_label(column)}: {compare_text.spread_text(value, unit)}"
             spread_y = (y_of(value["min"]), y_of(value["max"]))
             points.append(
-                CurvePoint(x_of[label[axis]["value"]], y_of(value["median"]), spread_y, ", ".join(marks), text)
+                CurvePoint(x_by_value[x_part["value"]], y_of(value["median"]), spread_y, ", ".join(marks), text)
             )
 
     curves = [Curve.through(points, printable(label)) for label, points in points_by_label.items()]
-    x_ticks = [(x, printable(text.strip('"'))) for text, x in x_of.items()]
+    x_ticks = [(x, printable(text.strip('"'))) for text, x in x_by_value.items()]
     y_ticks = [(y_of(tick), format_metric(tick, unit)) for tick in ticks]
     return LineChart(title, curves, x_title, x_ticks, y_ticks, note)
 
 
 def _x_axis(parts: Sequence[LabelPart]) -> tuple[str, dict[str, float]]:
     """Return the title of the axis for a varied number, and the x of each value."""
-    numbers = {part["value"]: compare_answer.number_of(part) or 0 for part in parts}
+    numbers = {part["value"]: number_of(part) or 0 for part in parts}
     axis = Axis(min(numbers.values()), max(numbers.values()))
     title = axis_title(printable(parts[0]["key"]), axis)
     return title, {text: chart_x(axis.position(number)) for text, number in numbers.items()}
 
 
-def _round_values(metric: ComparedMetric) -> list[float]:
+def _ticks_of(metric: ComparedMetric) -> list[float]:
     """Return about five ticks that span all seeds. They include 0, so that a small difference looks small."""
     values = list(filter(None, metric["values"]))
     low = min(0, *(value["min"] for value in values))

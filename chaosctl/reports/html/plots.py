@@ -28,7 +28,7 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.demand import Demand, demand_of
-from chaosctl.analysis.metrics.gaps import notable_outages
+from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.by_fault import FaultTimeline
@@ -90,7 +90,7 @@ def fault_bands(phases: Phases, scale: Scale, fault_timeline: FaultTimeline | No
     for entry in entries:
         for position, fault in enumerate(entry.faults):
             if band := bands.get(fault.row.occurrence):
-                step = f"{entry.number} {entry.row.fault}" if position == 0 else ""
+                step = f"{entry.number} {entry.cells.fault}" if position == 0 else ""
                 bands[fault.row.occurrence] = replace(band, is_blamed=entry.is_blamed, step=step)
     return list(bands.values())
 

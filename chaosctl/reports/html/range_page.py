@@ -24,7 +24,7 @@ from chaosctl.reports.html.search_page import (
 )
 from chaosctl.reports.searches import Headline, compare_text, range_answer, range_text
 from chaosctl.reports.searches.range_text import Plot
-from chaosctl.reports.wording.formatting import format_bound
+from chaosctl.reports.wording.formatting import format_limit
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.errors import ExitCode
@@ -84,7 +84,7 @@ def _chart(plot: Plot, document: CompareDocument, note: str) -> LineChart:
         [Curve.through(points, plot.name)],
         x_title,
         x_ticks=[(round(FIRST_X + place, 1), label) for place, label in x_ticks],
-        y_ticks=[(y_of(tick), format_bound(tick, plot.unit)) for tick in ticks],
+        y_ticks=[(y_of(tick), format_limit(tick, plot.unit)) for tick in ticks],
         note=note,
         passing_x=[(x_of[low], x_of[high]) for low, high in document["range"]["holds"]],
         thresholds_y=[y_of(bound) for bound in plot.bounds],

@@ -1,20 +1,7 @@
 """The data from which templates/page.js draws a sequence diagram. The browser lays it out, to fit any screen.
 
 A page has up to two diagrams. The *first diagram* has a few chosen steps, and a terminal shows it too. The *log*
-(log.py) has all steps, and the reader picks parts of it. Both are JSON objects with these main keys:
-
-    lifelines   Each has a `name`, its `roles`, and `is_client`.
-    rows        Each has a `kind`, a `time` and a `text`. `on` lists the lifelines of a note or the receivers of an
-                arrow, and an arrow also has `senders`. Both lists hold indexes into `lifelines`.
-                `statuses` has a letter per lifeline: the initial of running, leader, paused or down.
-                A *gap* is a row that stands for hidden rows. It has those rows in `folded`, or, if they do not fit
-                the page, the `command` that prints them.
-                A row that `is_outside` lies in a gap of the log, and is drawn only with its operation.
-                If a row joins the steps of several nodes, `acted_ns` has the time of each node that acted later.
-    wall        The index of the first lifeline beyond a partition, or 0 without one. A row that `is_split` draws it.
-    states      The table beside the diagram (states.py).
-
-Times that end in `_ns` are nanoseconds. A key without a value is left out.
+(log.py) has all steps, and the reader picks parts of it. page.js gets each as the JSON of a `_PageDiagram`.
 """
 
 import base64
@@ -28,9 +15,9 @@ import msgspec
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.request_flow import CLIENT, RequestFlow
-from chaosctl.reports.html.log import StepLog, log_of
-from chaosctl.reports.html.states import NO_STATES, states_at, transaction_of
+from chaosctl.analysis.history.request_flow import RequestFlow
+from chaosctl.reports.html.log import LogGap, StepLog, log_of
+from chaosctl.reports.html.states import NO_STATES, States, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -43,15 +30,70 @@ from chaosctl.support.text import printable
 MAX_FOLDED_ROWS = 500
 """How many hidden rows the page holds for each gap of the first diagram."""
 
-Json = dict[str, Any]
-
 
 class Figure(NamedTuple):
     """What a page embeds. Its texts are printable, but not escaped."""
 
-    diagram: Json
+    diagram: dict[str, Any]
     log: str = ""
     """JSON, compressed with gzip and encoded as Base64. It is empty if there is no log."""
+
+
+class _PageLifeline(msgspec.Struct):
+    name: str
+    roles: str
+    is_client: bool
+
+
+class _MissingRows(msgspec.Struct, kw_only=True):
+    """Stands for rows that do not fit the page, and names the command that prints them."""
+
+    kind: str = "gap"
+    time_ns: int
+    until_ns: int
+    text: str
+    command: str
+
+
+class _PageRow(msgspec.Struct, omit_defaults=True):
+    """An arrow or a note. `on`, `senders` and `lost` hold indexes into the lifelines."""
+
+    kind: str
+    """Either "arrow" or the kind of the note."""
+    time_ns: int
+    time: str
+    text: str
+    on: list[int]
+    """The lifelines of a note, or the receivers of an arrow."""
+    statuses: str
+    """A letter per lifeline: the initial of running, leader, paused or down."""
+    operation: int | None = None
+    is_split: bool = False
+    """Whether the row draws the wall."""
+    acted_ns: dict[str, int] = {}
+    """If the row joins the steps of several nodes, the time of each node that acted later."""
+    transaction: str = ""
+    senders: list[int] = []
+    lost: list[int] = []
+    is_periodic: bool = False
+    classes: str = ""
+    """For page.css."""
+    folded: "list[_PageRow | _MissingRows]" = []
+    """The hidden rows that a gap stands for."""
+    is_outside: bool = False
+    """Whether the row lies in a gap of the log, and is drawn only with its operation."""
+
+
+class _PageDiagram(msgspec.Struct, omit_defaults=True):
+    lifelines: list[_PageLifeline]
+    wall: int
+    """The index of the first lifeline beyond a partition, or 0 without one."""
+    caption: str
+    rows: Sequence[_PageRow | _MissingRows]
+    states: States
+    """The table beside the diagram."""
+    command: str = ""
+    """For the log, the command that prints it as text."""
 
 
 def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[Call]) -> Figure | None:
@@ -64,16 +106,17 @@ def figure_of_run(run: StoredRun, times_ns: Sequence[int], clickable: Sequence[C
         return None
     rows = list(_rows_with_folds(diagram, run))
     try:
-        first = _as_json(diagram, rows, run.recording)
+        first = _page_diagram(diagram, rows, run.recording)
         if diagram.is_whole:
-            return Figure(first)
+            return Figure(msgspec.to_builtins(first))
         log = log_of(run.recording, times_ns, clickable)
-        whole = _as_json(log.diagram, list(_rows_of_log(log, run)), run.recording)
+        whole = _page_diagram(log.diagram, list(_rows_of_log(log, run)), run.recording)
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         run.recording.notes.append(str(error))
-        return Figure(_as_json(diagram, rows, None))
-    packed = gzip.compress(msgspec.json.encode(whole | {"command": transcript_command(run)}), mtime=0)
-    return Figure(first, base64.b64encode(packed).decode())
+        return Figure(msgspec.to_builtins(_page_diagram(diagram, rows, recording=None)))
+    whole.command = transcript_command(run)
+    packed = gzip.compress(msgspec.json.encode(whole), mtime=0)
+    return Figure(msgspec.to_builtins(first), base64.b64encode(packed).decode())
 
 
 def figure_of_request(flow: RequestFlow) -> Figure | None:
@@ -82,53 +125,68 @@ def figure_of_request(flow: RequestFlow) -> Figure | None:
     if not diagram.lifelines:
         return None
     rows = list(_rows_with_folds(diagram, run=None))
-    return Figure(_as_json(diagram, rows, recording=None))
+    return Figure(msgspec.to_builtins(_page_diagram(diagram, rows, recording=None)))
 
 
-def _as_json(diagram: Diagram, rows: list[Json], recording: Recording | None) -> Json:
-    """Return a diagram with the states that its rows need, hidden rows included. Only a `recording` has states."""
-    times_ns, transactions = set(), set()
-    for row in rows:
-        for step in row.get("folded", [row]):
-            if step["kind"] == "gap":
-                continue
-            times_ns.add(step["time_ns"])
-            times_ns.update(step.get("acted_ns", {}).values())
-            if "transaction" in step:
-                transactions.add(step["transaction"])
-    nodes = {name for name, _ in diagram.lifelines}
-    # Names are stripped, because the clients beyond a partition differ from CLIENT by a trailing space (FAR_CLIENT).
-    return {
-        "lifelines": [
-            {"name": printable(name.strip()), "roles": printable(", ".join(roles)), "is_client": name.strip() == CLIENT}
-            for name, roles in diagram.lifelines
+def _page_diagram(
+    diagram: Diagram, rows: Sequence[_PageRow | _MissingRows], recording: Recording | None
+) -> _PageDiagram:
+    return _PageDiagram(
+        lifelines=[
+            _PageLifeline(printable(lifeline.label), printable(", ".join(lifeline.roles)), lifeline.is_client)
+            for lifeline in diagram.lifelines
         ],
-        "wall": diagram.wall.position if diagram.wall else 0,
-        "caption": diagram.caption,
-        "rows": rows,
-        "states": msgspec.to_builtins(states_at(recording, times_ns, nodes, transactions) if recording else NO_STATES),
-    }
+        wall=diagram.wall.position if diagram.wall else 0,
+        caption=diagram.caption,
+        rows=rows,
+        states=_states_for(diagram, rows, recording) if recording else NO_STATES,
+    )
 
 
-def _rows_with_folds(diagram: Diagram, run: StoredRun | None) -> Iterator[Json]:
+def _states_for(diagram: Diagram, rows: Sequence[_PageRow | _MissingRows], recording: Recording) -> States:
+    """Return the states that these rows need, hidden rows included."""
+    times_ns, transactions = set(), set()
+    for row in _unfolded(rows):
+        times_ns.add(row.time_ns)
+        times_ns.update(row.acted_ns.values())
+        if row.transaction:
+            transactions.add(row.transaction)
+    nodes = {lifeline.name for lifeline in diagram.lifelines}
+    return states_at(recording, times_ns, nodes, transactions)
+
+
+def _unfolded(rows: Sequence[_PageRow | _MissingRows]) -> Iterator[_PageRow]:
+    for row in rows:
+        if isinstance(row, _MissingRows):
+            continue
+        if row.kind == "gap":
+            yield from _unfolded(row.folded)
+        else:
+            yield row
+
+
+def _rows_with_folds(diagram: Diagram, run: StoredRun | None) -> Iterator[_PageRow]:
     for row in diagram.rows():
         drawn = _row(row, diagram)
         if isinstance(row.step, Note) and (folded := row.step.folded):
-            drawn["folded"] = [_row(each, diagram) for each in diagram.rows_of(folded[:MAX_FOLDED_ROWS])]
+            drawn.folded = [_row(each, diagram) for each in diagram.rows_of(folded[:MAX_FOLDED_ROWS])]
             if rest := folded[MAX_FOLDED_ROWS:]:
-                drawn["folded"].append(_beyond_the_page(run, rest[0].time_ns, rest[-1].time_ns))
+                drawn.folded.append(_beyond_the_page(run, rest[0].time_ns, rest[-1].time_ns))
         yield drawn
 
 
-def _rows_of_log(log: StepLog, run: StoredRun) -> Iterator[Json]:
+def _rows_of_log(log: StepLog, run: StoredRun) -> Iterator[_PageRow | _MissingRows]:
     for part in log.parts:
-        if part.gap_before_ns:
-            yield _beyond_the_page(run, *part.gap_before_ns)
-        yield from _rows_of_steps(log, part.steps)
-    yield from (row | {"is_outside": True} for row in _rows_of_steps(log, log.outside))
+        if isinstance(part, LogGap):
+            yield _beyond_the_page(run, part.start_ns, part.end_ns)
+        else:
+            yield from _rows_of_steps(log, part)
+    for row in _rows_of_steps(log, log.outside):
+        row.is_outside = True
+        yield row
 
 
-def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[Json]:
+def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[_PageRow]:
     if steps:
         # To find its statuses, each row scans all faults and all terms of leaders. A long run has thousands, so we pass
         # on only those that overlap these steps.
@@ -139,43 +197,40 @@ def _rows_of_steps(log: StepLog, steps: Sequence[Step]) -> Iterator[Json]:
         yield from (_row(row, diagram) for row in diagram.rows_of(steps))
 
 
-def _beyond_the_page(run: StoredRun | None, start_ns: int, end_ns: int) -> Json:
+def _beyond_the_page(run: StoredRun | None, start_ns: int, end_ns: int) -> _MissingRows:
     text = f"The rows from {time_text(start_ns)} to {time_text(end_ns)} do not fit this page"
     command = transcript_command(run, (start_ns, end_ns)) if run else "chaosctl report --transcript"
-    return {"kind": "gap", "time_ns": start_ns, "until_ns": end_ns, "text": text, "command": command}
+    return _MissingRows(time_ns=start_ns, until_ns=end_ns, text=text, command=command)
 
 
-def _row(row: DiagramRow, diagram: Diagram) -> Json:
+def _row(row: DiagramRow, diagram: Diagram) -> _PageRow:
     step = row.step
     position = {name: number for number, (name, _) in enumerate(diagram.lifelines)}
-    optional: Json = {
-        "is_split": row.is_split,
-        "acted_ns": {printable(name): time_ns for name, time_ns in step.joined_ns if time_ns > step.time_ns},
-        "transaction": transaction_of(step.transaction),
-    }
+    on = step.receivers if isinstance(step, Arrow) else step.lifelines
+    drawn = _PageRow(
+        kind="arrow" if isinstance(step, Arrow) else step.kind,
+        time_ns=step.time_ns,
+        time=time_text(step.time_ns),
+        text=step.text,
+        on=[position[name] for name in on],
+        statuses="".join(status[0] for status in row.statuses),
+        operation=step.operation,
+        is_split=row.is_split,
+        acted_ns={printable(name): time_ns for name, time_ns in step.joined_ns if time_ns > step.time_ns},
+        transaction=transaction_of(step.transaction),
+        classes=_css_classes(row),
+    )
     if isinstance(step, Arrow):
-        kind = "arrow"
-        on = step.receivers
-        classes = {"answer": step.is_answer, "marked": step.is_marked, "lost": step.is_lost_to_all}
-        optional["senders"] = [position[name] for name in step.senders]
-        optional["lost"] = sorted(position[name] for name in step.lost)
-        optional["is_periodic"] = step.is_periodic
-    else:
-        kind, on = step.kind, step.lifelines
-        classes = {"across": not on and not row.is_gap, "evidence": step.is_evidence}
-    optional["classes"] = " ".join(name for name, applies in classes.items() if applies)
-
-    drawn: Json = {
-        "kind": kind,
-        "time_ns": step.time_ns,
-        "time": time_text(step.time_ns),
-        "text": step.text,
-        "on": [position[name] for name in on],
-        "statuses": "".join(state[0] for state in row.states),
-    }
-    if step.operation is not None:  # Unlike in the other optional keys, 0 is a value here.
-        drawn["operation"] = step.operation
-    for key, value in optional.items():
-        if value:
-            drawn[key] = value
+        drawn.senders = [position[name] for name in step.senders]
+        drawn.lost = sorted(position[name] for name in step.lost)
+        drawn.is_periodic = step.is_periodic
     return drawn
+
+
+def _css_classes(row: DiagramRow) -> str:
+    step = row.step
+    if isinstance(step, Arrow):
+        classes = {"answer": step.is_answer, "marked": step.is_marked, "lost": step.is_lost_to_all}
+    else:
+        classes = {"across": not step.lifelines and not row.is_gap, "evidence": step.is_evidence}
+    return " ".join(name for name, applies in classes.items() if applies)

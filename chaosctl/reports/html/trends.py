@@ -26,7 +26,7 @@ from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.searches import sweep_text
 from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import summary_of
-from chaosctl.reports.wording.formatting import format_rounded, scope_label, with_bounds
+from chaosctl.reports.wording.formatting import format_rounded, scope_label, with_uncertainty
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import plural, printable
 
@@ -54,7 +54,7 @@ class TrendSample(NamedTuple):
         """Return "87.8 %", ">= 2.10 s" or "not measured"."""
         if self.value is None:
             return "not measured"
-        text = with_bounds(
+        text = with_uncertainty(
             format_rounded(self.value, unit), self.value, self.upper_bound, is_lower_bound=self.is_lower_bound
         )
         return f"{text} (disturbed)" if self.is_disturbed else text

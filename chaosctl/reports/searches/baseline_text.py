@@ -24,7 +24,7 @@ from chaosctl.reports.wording.formatting import (
     format_ratio,
     join_nonempty,
     slice_label,
-    with_bounds,
+    with_uncertainty,
 )
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
@@ -221,8 +221,8 @@ def _regression_sentence(change: BaselineChange) -> str:
 
 def _before_and_now(change: BaselineChange) -> tuple[str, str]:
     bound_before, bound_now = change.upper_bounds
-    before = with_bounds(format_compared(change.before, change.unit), change.before or 0, bound_before)
-    now = with_bounds(format_compared(change.now, change.unit), change.now or 0, bound_now)
+    before = with_uncertainty(format_compared(change.before, change.unit), change.before or 0, bound_before)
+    now = with_uncertainty(format_compared(change.now, change.unit), change.now or 0, bound_now)
     return before, now
 
 

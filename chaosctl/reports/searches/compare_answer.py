@@ -4,16 +4,10 @@
     seeds). In return, eventual served 100 % of the operations on the minority side during faults, and
     multi-paxos none.
 
-`search/compare/differences.py` finds the differences. This module chooses among them, and words them.
-
-A difference is always between two variants whose labels differ in one part. Take "saga hot=1" and "tcc hot=1": we call
-"saga" and "tcc" their *names*, and the shared "hot=1" their *setting*. The second sentence often tells the *price* of
-the first difference, which is another metric in which the better variant is worse.
+contrasts.py chooses the differences, and this module words them.
 """
 
-import math
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX
@@ -22,14 +16,20 @@ from chaosctl.analysis.history.files.search_documents import (
     ColumnValue,
     ComparedMetric,
     CompareDocument,
-    Difference,
     LabelPart,
     label_text,
 )
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.experiment.model import SIDES
-from chaosctl.experiment.values import parse_duration
-from chaosctl.reports.searches import CLIENT_METRICS, range_answer
+from chaosctl.reports.searches import range_answer
+from chaosctl.reports.searches.contrasts import (
+    ComparedVariant,
+    Contrast,
+    counterpart,
+    first_about,
+    is_trade_off,
+    main_contrasts,
+)
 from chaosctl.reports.wording.formatting import (
     OF_CLIENT_TIME,
     PHASE_LABELS,
@@ -39,101 +39,50 @@ from chaosctl.reports.wording.formatting import (
     join_nonempty,
     slice_label,
 )
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT
 from chaosctl.support.text import plural, printable
-
-MAX_METRICS = 4
-"""How many metrics get a chart, besides those that the user names."""
 
 MAX_NAMES = 3
 """How many failed variants, or failed checks, one sentence names."""
 
-LATENCIES = {"latency-p50", "latency-p95", "latency-p99", "latency-max"}
-"""These metrics rise together, so they count as one topic and share one chart."""
-
-SMALL_VALUES = {"s": 0.1, "ms": 10}
-"""What counts as a small value in each unit. For any other unit, it is 1.
-
-`_size` adds this to its divisor, so that a difference between small values ranks low. A recovery of 2 ms instead of 0
-is infinitely longer, but no news.
-"""
 
 WHY_UNCLEAR = "Any difference is tiny, or may be chance."
 
-MIN_PRICE = 0.3
-"""The smallest `_size` at which a disadvantage counts as the price of an advantage."""
+
+class _Wording(NamedTuple):
+    """The phrases for the two variants of a sentence, as in "A was down for 3 s, and B for 2 s".
+
+    `{}` is the value, and `{s}` in the full phrase is the ending of a plural.
+    """
+
+    full: str
+    short: str
+
 
 WORDINGS = {
-    "availability": ("served {} of the operations", "{}"),
-    "throughput": ("completed {} operations per second", "{}"),
-    "latency-p50": ("had a median latency of {}", "of {}"),
-    "latency-p95": ("had a p95 latency of {}", "of {}"),
-    "latency-p99": ("had a p99 latency of {}", "of {}"),
-    "downtime": ("was down for {}", "for {}"),
-    "takeover-time": ("needed {} for the takeover", "{}"),
-    "detect-time": ("suspected its leader after {}", "after {}"),
-    "recovery-time": ("recovered in {}", "in {}"),
-    "convergence-time": ("took {} to make its slowest write visible everywhere", "{}"),
-    "in-doubt-time": ("left a participant in doubt for {}", "for {}"),
-    "dual-leader-time": ("had several leaders for {}", "for {}"),
-    "lost-writes": ("lost {} acknowledged write{s}", "{}"),
-    "conflicting-writes": ("acknowledged {} conflicting write{s}", "{}"),
-    "stale-reads": ("returned stale data in {} of its reads", "in {}"),
-    "abort-rate": ("aborted {} of its transactions", "{}"),
-    "elections": ("had {} successful election{s}", "{}"),
-    "tasks-recovered": ("had to recover {} task{s} from its workers", "{}"),
-    "messages-per-operation": ("sent {} message{s} per operation", "{}"),
-    "syncs-per-operation": ("needed {} disk sync{s} per operation", "{}"),
-    "messages-per-election": ("sent {} message{s} per election", "{}"),
+    "availability": _Wording("served {} of the operations", "{}"),
+    "throughput": _Wording("completed {} operations per second", "{}"),
+    "latency-p50": _Wording("had a median latency of {}", "of {}"),
+    "latency-p95": _Wording("had a p95 latency of {}", "of {}"),
+    "latency-p99": _Wording("had a p99 latency of {}", "of {}"),
+    "downtime": _Wording("was down for {}", "for {}"),
+    "takeover-time": _Wording("needed {} for the takeover", "{}"),
+    "detect-time": _Wording("suspected its leader after {}", "after {}"),
+    "recovery-time": _Wording("recovered in {}", "in {}"),
+    "convergence-time": _Wording("took {} to make its slowest write visible everywhere", "{}"),
+    "in-doubt-time": _Wording("left a participant in doubt for {}", "for {}"),
+    "dual-leader-time": _Wording("had several leaders for {}", "for {}"),
+    "lost-writes": _Wording("lost {} acknowledged write{s}", "{}"),
+    "conflicting-writes": _Wording("acknowledged {} conflicting write{s}", "{}"),
+    "stale-reads": _Wording("returned stale data in {} of its reads", "in {}"),
+    "abort-rate": _Wording("aborted {} of its transactions", "{}"),
+    "elections": _Wording("had {} successful election{s}", "{}"),
+    "tasks-recovered": _Wording("had to recover {} task{s} from its workers", "{}"),
+    "messages-per-operation": _Wording("sent {} message{s} per operation", "{}"),
+    "syncs-per-operation": _Wording("needed {} disk sync{s} per operation", "{}"),
+    "messages-per-election": _Wording("sent {} message{s} per election", "{}"),
 }
-"""Two phrases for each metric: a full one for the first variant of a sentence, and a short one for the second.
-
-For example: "A was down for 3 s, and B for 2 s". `{s}` is the ending of a plural. A metric that is not listed here
-appears by its name.
-"""
-
-
-class ComparedVariant(NamedTuple):
-    """One of the two variants of a difference. `name` is the part of its label that the other one lacks."""
-
-    name: LabelPart
-    column: ColumnSummary
-    value: ColumnValue
-
-
-class Contrast(NamedTuple):
-    """A `Difference` with all that its sentence needs. `setting` is what both labels have."""
-
-    metric: ComparedMetric
-    higher: ComparedVariant
-    lower: ComparedVariant
-    setting: list[LabelPart]
-
-    @classmethod
-    def of(cls, difference: Difference, document: CompareDocument) -> "Contrast":
-        metric = document["metrics"][difference["metric"]]
-        higher = document["columns"][difference["higher"]]
-        lower = document["columns"][difference["lower"]]
-        high, low = metric["values"][difference["higher"]], metric["values"][difference["lower"]]
-        assert high, "a difference needs two values"
-        assert low, "a difference needs two values"
-        parts = list(zip(higher["label"], lower["label"], strict=True))
-        differing = [(ours, theirs) for ours, theirs in parts if ours != theirs]
-        higher_name, lower_name = differing[0] if differing else parts[0]
-        setting = [ours for ours, theirs in parts if ours == theirs]
-        return cls(metric, ComparedVariant(higher_name, higher, high), ComparedVariant(lower_name, lower, low), setting)
-
-    def sides_from(self, name: LabelPart) -> tuple[ComparedVariant, ComparedVariant]:
-        """Return both variants, beginning with the variant that has this name."""
-        return (self.higher, self.lower) if self.higher.name == name else (self.lower, self.higher)
-
-    @property
-    def metric_name(self) -> str:
-        return self.metric["metric"]
-
-    @property
-    def winner(self) -> LabelPart | None:
-        """The name of the better variant. None if the metric has no better direction."""
-        return {"higher": self.higher.name, "lower": self.lower.name}.get(self.metric["better"])
+"""A metric that is not listed here appears by its name."""
 
 
 def sentences(document: CompareDocument) -> list[str]:
@@ -149,16 +98,16 @@ def sentences(document: CompareDocument) -> list[str]:
     too_few = _too_few_seeds(document)
     narrator = _Narrator(document["seeds"])
     lines: list[str] = []
-    for name in named:
-        largest = _first_about(name, contrasts)
+    for metric_name in named:
+        largest = first_about(metric_name, contrasts)
         if largest is None:
-            lines += _without_difference(name, document, has_enough_seeds=not too_few)
+            lines += _without_difference(metric_name, document, has_enough_seeds=not too_few)
         else:
-            lines += narrator.tell(largest, _counterpart(largest, document) if len(named) == 1 else None)
+            lines += narrator.tell(largest, counterpart(largest, document) if len(named) == 1 else None)
     # The named metrics come first in `contrasts`. If none of them differs, we tell the main other difference.
     if contrasts and contrasts[0].metric_name not in named:
         first = contrasts[0]
-        second = _counterpart(contrasts[0], document)
+        second = counterpart(first, document)
         if second and second.metric_name == "lost-writes":  # Lost data matters more than what it has bought.
             first, second = second, first
         lines += narrator.tell(first, second)
@@ -185,109 +134,6 @@ def shared_timers(document: CompareDocument) -> list[str]:
     return [printable(sentence)]
 
 
-def main_contrasts(document: CompareDocument) -> list[Contrast]:
-    """Return the differences that are worth a sentence or a chart.
-
-    We take the largest difference of each metric that the user named, and of up to MAX_METRICS other metrics. If the
-    same two variants swap places in another setting or phase, that opposite difference follows.
-    """
-    named = document["named_metrics"]
-    contrasts = [Contrast.of(difference, document) for difference in document["differences"]]
-    by_topic: dict[str, list[Contrast]] = {name: [] for name in named}
-    # Differences between systems come before differences between the values of a numeric setting. If a comparison has
-    # both, its question is how the systems differ.
-    contrasts.sort(key=lambda one: (number_of(one.higher.name) is not None, -_size(one, document["highlight"])))
-    for contrast in contrasts:
-        name = contrast.metric_name
-        topic = "latency" if name in LATENCIES and name not in named else name
-        by_topic.setdefault(topic, []).append(contrast)
-
-    chosen = []
-    main_topics = list(by_topic.values())[: len(named) + MAX_METRICS]
-    for of_topic in main_topics:
-        if not of_topic:  # A named metric may have no difference.
-            continue
-        largest, *others = of_topic
-        swapped = (largest.lower.name, largest.higher.name)
-        opposites = [other for other in others if (other.higher.name, other.lower.name) == swapped]
-        chosen += [largest, *opposites[:1]]
-    if chosen:
-        second = _counterpart(chosen[0], document)
-        if second and second not in chosen:
-            chosen.append(second)  # The answer quotes it.
-    return chosen
-
-
-def number_of(part: LabelPart) -> float | None:
-    """Return a value of `--vary` as a number, in seconds if it is a duration. Return None for any other label."""
-    for parse in (float, parse_duration):
-        with suppress(ValueError):
-            number = parse(part["value"].strip('"'))
-            return number if part["key"] and math.isfinite(number) else None
-    return None
-
-
-def _size(contrast: Contrast, highlight: Sequence[str]) -> float:
-    """Return a difference relative to the higher value. It counts double for client and highlighted metrics."""
-    high, low = contrast.higher.value["median"], contrast.lower.value["median"]
-    unit = contrast.metric["unit"]
-    scale = 1 if unit == "share" else abs(high) + SMALL_VALUES.get(unit, 1)
-    weight = 2 if contrast.metric_name in (*CLIENT_METRICS, *highlight) else 1
-    return weight * (high - low) / scale
-
-
-def _counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
-    """Return the difference for the sentence that follows `first`, or None if the two variants have no other.
-
-    In order of preference, we choose:
-
-    1. the opposite result for the same metric, in another setting or phase;
-    2. the price that the winner pays in another metric, above all in lost writes;
-    3. the same metric in the setting where the variants are closest;
-    4. a difference in another metric: availability if it differs, and otherwise the largest.
-    """
-    highlight = document["highlight"]
-    topic = LATENCIES if first.metric_name in LATENCIES else {first.metric_name}
-    other_settings, other_metrics, prices = [], [], []
-    for other in _between_same_variants(first, document):
-        if other.metric_name in topic:
-            if other.higher.name == first.lower.name:
-                return other
-            if other.metric == first.metric:
-                other_settings.append(other)
-        elif other.setting == first.setting:
-            other_metrics.append(other)
-            if _is_trade_off(first, other) and _size(other, highlight) >= MIN_PRICE:
-                prices.append(other)
-
-    if prices:
-        return _first_about("lost-writes", prices) or prices[0]
-    if other_settings:
-        return other_settings[-1]
-    if other_metrics:
-        return _first_about("availability", other_metrics) or other_metrics[0]
-    return None
-
-
-def _between_same_variants(first: Contrast, document: CompareDocument) -> list[Contrast]:
-    """Return the other differences between the two variants of this one, the largest first."""
-    names = (first.higher.name, first.lower.name)
-    others = []
-    for difference in document["differences"]:
-        other = Contrast.of(difference, document)
-        if other != first and other.higher.name in names and other.lower.name in names:
-            others.append(other)
-    return sorted(others, key=lambda other: -_size(other, document["highlight"]))
-
-
-def _first_about(metric: str, contrasts: Sequence[Contrast]) -> Contrast | None:
-    return next((contrast for contrast in contrasts if contrast.metric_name == metric), None)
-
-
-def _is_trade_off(one: Contrast, other: Contrast) -> bool:
-    return bool(one.winner and other.winner) and one.winner != other.winner
-
-
 class _Mention(NamedTuple):
     """The words for a variant. If they end in ", which failed ...", a `comma` must come before the next verb."""
 
@@ -307,7 +153,7 @@ class _Narrator:
 
     def tell(self, first: Contrast, second: Contrast | None) -> Iterator[str]:
         """Yield a sentence for each difference. Both sentences have the same subject."""
-        subject = first.higher.name
+        subject = first.higher.label_part
         opening = f"With {_label_text(first.setting)}, " if first.setting else ""
         basis = "" if self._introduced else f" (medians of {self._seeds} seeds)"  # Only in the first sentence.
         yield f"{opening}{self._claim(first, subject)}{basis}."
@@ -315,7 +161,7 @@ class _Narrator:
             return
         if second.setting != first.setting:
             opening = f"With {_label_text(second.setting)}, "
-        elif _is_trade_off(first, second):
+        elif is_trade_off(first, second):
             opening = "In return, " if second.winner == subject else "But "
         else:
             opening = ""
@@ -333,73 +179,75 @@ class _Narrator:
 
     def _claim(self, contrast: Contrast, subject: LabelPart) -> str:
         """Return a clause with the values of both variants, such as "A was down for 3 s, and B for only 1 s"."""
-        metric = contrast.metric
-        name = metric["metric"]
-        one, other = contrast.sides_from(subject)
-        value, other_value = self._value_text(one, metric), self._value_text(other, metric)
+        row = contrast.row
+        one, other = contrast.variants_from(subject)
+        value, other_value = self._value_text(one, row), self._value_text(other, row)
         first, second = self._introduce(one), self._introduce(other)
-        if name not in WORDINGS:
-            what = join_nonempty(" ", name, _scope_text(metric))
+        if contrast.metric_name not in WORDINGS:
+            what = join_nonempty(" ", contrast.metric_name, _scope_text(row))
             return f"{what} was {value} for {first.words}, and {other_value} for {second.words}"
 
-        wording, short_wording = _wordings(name, one)
-        other_wording, _ = _wordings(name, other)
+        wording, other_wording = _wording(contrast.metric_name, one), _wording(contrast.metric_name, other)
+        deed = wording.full.format(value, s=plural(one.value["median"], ""))
+        deed = join_nonempty(" ", deed, _scope_text(row))
         # The short form needs the same verb for both variants, and cannot follow ", which failed ...,".
-        if other_wording != wording or second.comma:
-            short_wording = other_wording
-        elif self._is_none(other.value, metric):
-            other_value = "none"
-        elif 0 < 2 * other.value["median"] < one.value["median"]:
-            other_value = f"only {other_value}"
-        deed = wording.format(value, s=plural(one.value["median"], ""))
-        other_deed = short_wording.format(other_value, s=plural(other.value["median"], ""))
-        deed = join_nonempty(" ", deed, _scope_text(metric))
+        if other_wording == wording and not second.comma:
+            other_deed = wording.short.format(self._stressed_value_text(other, row, beside=one))
+        else:
+            other_deed = other_wording.full.format(other_value, s=plural(other.value["median"], ""))
         return f"{first.words}{first.comma} {deed}, and {second.words}{second.comma} {other_deed}"
 
-    def _value_text(self, side: ComparedVariant, metric: ComparedMetric) -> str:
-        value = side.value
-        coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
-        return format_median(value, _unit_after_value(metric), at_least="at least") + coverage
+    def _stressed_value_text(self, variant: ComparedVariant, row: ComparedMetric, beside: ComparedVariant) -> str:
+        """Return "none" for 0, "only 1 s" for less than half of the other value, and otherwise the plain value."""
+        if self._is_none(variant.value, row):
+            return "none"
+        text = self._value_text(variant, row)
+        return f"only {text}" if 0 < 2 * variant.value["median"] < beside.value["median"] else text
 
-    def _is_none(self, value: ColumnValue, metric: ComparedMetric) -> bool:
+    def _value_text(self, variant: ComparedVariant, row: ComparedMetric) -> str:
+        value = variant.value
+        coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
+        return format_median(value, _unit_after_value(row), at_least="at least") + coverage
+
+    def _is_none(self, value: ColumnValue, row: ComparedMetric) -> bool:
         """Return whether "none" can stand for a value: a count or a share that is exactly 0 in all seeds."""
-        if _unit_after_value(metric) in PRINTED_UNITS or value["seeds"] < self._seeds:
+        if _unit_after_value(row) in PRINTED_UNITS or value["seeds"] < self._seeds:
             return False
         is_exact = not value["at_least"] and not value["upper_bound"]
         return is_exact and value["median"] == value["max"] == 0
 
-    def _introduce(self, side: ComparedVariant) -> _Mention:
+    def _introduce(self, variant: ComparedVariant) -> _Mention:
         """Return the words for a variant, and remember that the reader now knows it."""
-        name = _label_text([side.name])
-        is_new = side.column not in self._introduced
-        self._introduced.append(side.column)
-        if is_new and "fail" in side.column["verdicts"]:
-            return _Mention(f"{name}, which {_failure_text(side.column)}", comma=",")
-        return _Mention(name)
+        label = _label_text([variant.label_part])
+        is_new = variant.column not in self._introduced
+        self._introduced.append(variant.column)
+        if is_new and "fail" in variant.column["verdicts"]:
+            return _Mention(f"{label}, which {_failure_text(variant.column)}", comma=",")
+        return _Mention(label)
 
 
-def _unit_after_value(metric: ComparedMetric) -> str:
-    return "" if metric["metric"] == "throughput" else metric["unit"]  # The wording of throughput has its unit.
+def _unit_after_value(row: ComparedMetric) -> str:
+    return "" if row["metric"] == "throughput" else row["unit"]  # The wording of throughput has its unit.
 
 
-def _wordings(metric: str, side: ComparedVariant) -> tuple[str, str]:
-    if metric == "availability" and side.column["is_closed_loop"]:
-        return f"was available for {{}} {OF_CLIENT_TIME}", "for {}"
-    return WORDINGS[metric]
+def _wording(metric_name: str, variant: ComparedVariant) -> _Wording:
+    if metric_name == "availability" and variant.column["is_closed_loop"]:
+        return _Wording(f"was available for {{}} {OF_CLIENT_TIME}", "for {}")
+    return WORDINGS[metric_name]
 
 
-def _scope_text(metric: ComparedMetric) -> str:
+def _scope_text(row: ComparedMetric) -> str:
     """Return "on the minority side" or "in region eu during faults"."""
     words = []
-    for part in metric["slice"]:
+    for part in row["slice"]:
         if part in SIDES:
-            words.append(f"on the {slice_label(part, has_quorum=metric.get('has_quorum', True))}")
+            words.append(f"on the {slice_label(part, has_quorum=row.get('has_quorum', True))}")
         elif part.startswith(REGION_PREFIX):
             words.append(f"in {part}")
         else:
             words.append(f"({SLICE_LABELS.get(part, part)})")
-    if metric["phase"] != "all":
-        words.append(PHASE_LABELS[metric["phase"]])
+    if row["phase"] != "all":
+        words.append(PHASE_LABELS[row["phase"]])
     return " ".join(words)
 
 
@@ -431,19 +279,19 @@ def _listed(names: Sequence[str]) -> str:
     return join_nonempty(" and ", ", ".join(others), last)
 
 
-def _without_difference(name: str, document: CompareDocument, *, has_enough_seeds: bool) -> Iterator[str]:
+def _without_difference(metric_name: str, document: CompareDocument, *, has_enough_seeds: bool) -> Iterator[str]:
     """Say why a metric that the user named shows no difference."""
     compared: list[ColumnValue] = []
-    for metric in document["metrics"]:
-        values = [value for value in metric["values"] if value]
-        if metric["metric"] == name and len(values) > 1:
+    for row in document["metrics"]:
+        values = [value for value in row["values"] if value]
+        if row["metric"] == metric_name and len(values) > 1:
             compared += values
     if not compared:
-        yield f"{name} was not compared: fewer than two variants measured it."
+        yield f"{metric_name} was not compared: fewer than two variants measured it."
     elif any(value["at_least"] for value in compared):
-        yield f"No difference in {name} is proven: some of its medians are only lower bounds."
+        yield f"No difference in {metric_name} is proven: some of its medians are only lower bounds."
     elif has_enough_seeds:
-        yield f"The medians of {name} do not clearly differ. {WHY_UNCLEAR}"
+        yield f"The medians of {metric_name} do not clearly differ. {WHY_UNCLEAR}"
 
 
 def _too_few_seeds(document: CompareDocument) -> str:
@@ -455,7 +303,7 @@ def _too_few_seeds(document: CompareDocument) -> str:
         # is another statistical test, which raises the number of seeds that we need.
         return f"{count} too few to tell a difference from chance. Use --seeds {needed + 2} or more."
     usable = min(
-        sum(column["verdicts"].values()) - column["verdicts"].get("broken", 0) - column["disturbed"]
+        sum(column["verdicts"].values()) - column["verdicts"].get(RUN_ERROR_VERDICT, 0) - column["disturbed"]
         for column in document["columns"]
     )
     if usable < needed:

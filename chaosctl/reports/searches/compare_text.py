@@ -37,6 +37,7 @@ from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
+from chaosctl.reports.searches.contrasts import main_contrasts
 from chaosctl.reports.terminal import timeline
 from chaosctl.reports.terminal.parts import wrap_text
 from chaosctl.reports.wording import formatting
@@ -248,7 +249,7 @@ def select_metrics(document: CompareDocument) -> Iterator[ComparedMetric]:
         return
     names = dict.fromkeys([*CLIENT_METRICS, *INTERNAL_METRICS, *document["highlight"]])
     usual = [one for name in names for one in _main_slices(name, metric_slices)]
-    in_answer = [contrast.metric for contrast in compare_answer.main_contrasts(document)]
+    in_answer = [contrast.row for contrast in main_contrasts(document)]
     yield from usual
     yield from (one for one in metric_slices if one in in_answer and one not in usual)
 

@@ -31,7 +31,7 @@ from chaosctl.analysis.history.files.search_documents import (
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.reports.wording.formatting import (
     PHASE_LABELS,
-    format_bounds,
+    format_limits,
     join_nonempty,
     slice_label,
     span_text,
@@ -101,7 +101,7 @@ class _Answer:
         """Return a sentence for each threshold and check that fails anywhere, beginning at the low end."""
         failures = []
         for threshold in self._thresholds:
-            bounds = format_bounds(threshold["min"], threshold["max"], threshold["unit"], strict=threshold["strict"])
+            bounds = format_limits(threshold["min"], threshold["max"], threshold["unit"], strict=threshold["strict"])
             missed = join_nonempty(" of ", f"{threshold_name(threshold)} misses its threshold", bounds)
             failures.append(_MissedGoal(missed, threshold["missed"]))
         for check, counts in self._failed_checks().items():

@@ -20,7 +20,7 @@ from chaosctl.reports.ci import markdown
 from chaosctl.reports.searches import compare_text, range_answer
 from chaosctl.reports.searches.range_answer import threshold_name, value_text
 from chaosctl.reports.terminal.parts import wrap_text
-from chaosctl.reports.wording.formatting import format_bound, format_bounds, format_compared
+from chaosctl.reports.wording.formatting import format_compared, format_limit, format_limits
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.search.compare.value_range import Axis
 from chaosctl.support.text import align_table, printable
@@ -77,7 +77,7 @@ class Plot(NamedTuple):
     def title(self) -> str:
         title = axis_title(self.name, self.axis)
         if self.bounds:
-            title += f", threshold: {format_bounds(self.min, self.max, self.unit, strict=self.strict)}"
+            title += f", threshold: {format_limits(self.min, self.max, self.unit, strict=self.strict)}"
         return title
 
 
@@ -242,7 +242,7 @@ def _row_labels(plot: Plot) -> dict[int, str]:
     If all numbers of the plot are equal, these are all the same row.
     """
     ends = {_row_of(end, plot): format_compared(end, plot.unit) for end in plot.axis}
-    bounds = {_row_of(bound, plot): format_bound(bound, plot.unit) for bound in plot.bounds}
+    bounds = {_row_of(bound, plot): format_limit(bound, plot.unit) for bound in plot.bounds}
     return bounds | ends
 
 

@@ -30,7 +30,7 @@ from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     format_metric,
     join_nonempty,
-    with_bounds,
+    with_uncertainty,
 )
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_table, plural, printable, shell_argument
@@ -252,7 +252,7 @@ def metric_rows(
 def _quantile_text(metric: Spread, quantile: str) -> str:
     text = format_metric(metric[quantile], metric["unit"])
     upper_bound = metric.get("upper_bounds", {}).get(quantile, 0)
-    return with_bounds(text, metric[quantile], upper_bound, is_lower_bound=quantile in metric.get("at_least", ()))
+    return with_uncertainty(text, metric[quantile], upper_bound, is_lower_bound=quantile in metric.get("at_least", ()))
 
 
 def _is_always_zero(metric: Spread) -> bool:

@@ -9,11 +9,11 @@
 
 Start at `of_run.diagram_of`. A diagram is made in four stages:
 
-1. `threads` tells what caused each message, and `excerpt` chooses the time span and the operations to show.
+1. `tracing` sorts the messages into `threads` by their causes, and `excerpt` chooses the part of the run to show.
 2. `arrows` and `notes` turn the excerpt into `steps`, labelled by `words`. For an application, `request` does the
    work of these first two stages.
-3. `priorities` ranks the steps and tells what caused them. `diagram` gives rows to the most important steps and
-   their causes, until it runs out of room.
+3. `priorities` ranks the steps and tells what caused them. `row_choice` gives the rows of the `diagram` to the most
+   important steps and their causes, until it runs out of room.
 4. `text` and `html.sequence` draw the rows.
 
 A `counterexample` of the model checker needs no choice, because each of its steps gets a row.

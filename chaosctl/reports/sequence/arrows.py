@@ -3,8 +3,9 @@
 an operation    an arrow from the client, and one back, or a note if no answer came
 a message       an arrow where it was sent, and another if it arrived late or twice
 
-The excerpt is the part of the run that the diagram shows (excerpt.py). The `thread` of a message is the operation that
-caused it (threads.py). Each arrow gets a `StepRank`, which decides whether it keeps its row if room is short.
+The excerpt is the part of the run that the diagram shows (excerpt/). The `thread` of a message is the `invoked.index`
+of the call that caused it (threads.py). Each arrow gets a `StepRank`, which decides whether it keeps its row if room is
+short.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,18 +17,13 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
-from chaosctl.reports.sequence.excerpt import Excerpt
+from chaosctl.reports.sequence.diagram import FAR_CLIENT
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Delivered, TracedMessage, work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, sent_words, words_for
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
-
-FAR_CLIENT = f"{CLIENT} "
-"""The name of the lifeline for the clients on the far side of a partition. All other clients share CLIENT.
-
-The trailing space makes it a different name that looks the same in the diagram.
-"""
 
 MAX_ERROR_CHARS = 60
 
@@ -43,68 +39,65 @@ class Arrows:
         self._far_side = far_side
         self._info = recording.info
         self._clients = {row.client for row in recording.operations}
-        self._crashes = [row for row in recording.faults if row.is_crash_start]
+        self._crashes = [fault for fault in recording.faults if fault.is_crash_start]
         self._faults_at_a_type = {row.occurrence for row in recording.faults if _targets_a_message_type(row)}
-        followed = [message for message in excerpt.messages if message.thread in excerpt.calls]
-        self._requests = {message.thread: message for message in excerpt.messages if self.is_request(message)}
-        self._replies = {message.thread: message for message in followed if message.row.dest in self._clients}
+        followed = [message for message in excerpt.logs.messages if message.thread in excerpt.calls]
+        self._requests = {message.thread: message for message in excerpt.logs.messages if self.is_request(message)}
+        self._replies = {message.thread: message for message in followed if message.receiver in self._clients}
 
     def is_request(self, message: TracedMessage) -> bool:
         """Return whether a message begins an operation."""
-        return message.row.process in self._clients
+        return message.sender in self._clients
 
-    def of_operation(self, row: Operation, call: Call) -> Step:
-        """Return the step of an operation's invocation or completion."""
-        thread = call.invoked.index
-        is_evidence = thread in self._excerpt.evidence.calls
-        rank = StepRank.ESSENTIAL if is_evidence else StepRank.TURN
+    def of_invocation(self, call: Call) -> Arrow:
+        arrow = Arrow(
+            time_ns=call.invoked.time,
+            senders=(self._client_at(call.invoked.node),),
+            receivers=(call.node,),
+            label=sent_words(call),
+            is_distinct=True,
+            rank=self._rank_of_call(call),
+            operation=call.invoked.index,
+        )
+        request = self._requests.get(call.invoked.index)
+        return _with_fate_of(request, arrow) if request else arrow
+
+    def of_completion(self, completion: Operation, call: Call) -> Step:
+        """Return the arrow of the answer, or a note if no answer came."""
+        index = call.invoked.index
         client = self._client_at(call.invoked.node)
-        if row.type == "invoke":
-            arrow = Arrow(
-                time_ns=row.time,
-                senders=(client,),
-                receivers=(call.node,),
-                label=sent_words(call),
-                is_distinct=True,
-                rank=rank,
-                operation=thread,
-            )
-            request = self._requests.get(thread)
-            return _with_fate_of(request, arrow) if request else arrow
-
-        words = self._completion_words(row, call)
-        sender = self._answering_node(row, call)
+        rank = self._rank_of_call(call)
+        words = self._completion_words(completion, call)
+        sender = self._answering_node(completion, call)
         if sender is None:
-            return Note(time_ns=row.time, lifelines=(client,), text=words, rank=rank, operation=thread)
+            return Note(time_ns=completion.time, lifelines=(client,), text=words, rank=rank, operation=index)
         return Arrow(
-            time_ns=row.time,
+            time_ns=completion.time,
             senders=(sender,),
             receivers=(client,),
             label=words,
-            remark="this write is later lost" if thread in self._excerpt.lost_writes else "",
+            remark="this write is later lost" if index in self._excerpt.lost_writes else "",
             is_answer=True,
-            is_marked=is_evidence,
+            is_marked=index in self._excerpt.scope.evidence.calls,
             is_distinct=True,
             rank=rank,
-            operation=thread,
+            operation=index,
         )
 
     def answer_before_crash(self, message: TracedMessage) -> Operation | None:
-        """Return the completion of an operation, if this message is its reply and the sender crashed before it arrived.
-
-        The caller then draws the answer where it was sent. At its arrival, it would seem to come from a node that is
-        down.
-        """
-        call = self._excerpt.calls.get(message.thread) if message.thread is not None else None
-        if call is None or message is not self._replies.get(message.thread) or message.delivered_ns != call.ended_ns:
+        """Return the completion of a call, if this message is its reply and the sender crashed before it arrived."""
+        call = self._call_completed_by(message)
+        if call is None:
             return None
-        crashes = (row for row in self._crashes if message.row.process in row.targets)
-        return call.completed if any(message.row.time <= row.time <= call.ended_ns for row in crashes) else None
+        for crash in self._crashes:
+            if message.sender in crash.targets and message.row.time <= crash.time <= call.ended_ns:
+                return call.completed
+        return None
 
     def of_departure(self, message: TracedMessage) -> Iterator[Arrow]:
         """Yield the arrow of a message between nodes, or of a lost reply, which no operation shows."""
         if message.lost_because in ("loss", "cut") and message is self._replies.get(message.thread):
-            client = self._client_at(message.row.process)
+            client = self._client_at(message.sender)
             arrow = self._arrow(message)
             yield replace(arrow, receivers=(client,), lost=frozenset([client]), is_distinct=True, topic="")
         elif self._is_shown(message):
@@ -120,75 +113,81 @@ class Arrows:
             remark = "duplicate" if is_duplicate else "arrives only now"
             yield _with_remark(replace(arrow, rank=min(arrow.rank, StepRank.CLUE)), remark, delivery.time_ns)
 
-    def _completion_words(self, row: Operation, call: Call) -> str:
-        error = row.error or ()  # Our code, and then perhaps the program's own message.
+    def _call_completed_by(self, message: TracedMessage) -> Call | None:
+        if message.thread is None or message is not self._replies.get(message.thread):
+            return None
+        call = self._excerpt.calls[message.thread]
+        return call if message.delivered_ns == call.ended_ns else None
+
+    def _completion_words(self, completion: Operation, call: Call) -> str:
+        error = completion.error or ()  # Our code, and then perhaps the program's own message.
         if self._info.has_real_programs and call.outcome != "ok" and len(error) > 1:
             # Our code for the error of a real program says little. For any status 500, it is "crash".
             message = shorten(str(error[1]), MAX_ERROR_CHARS, placeholder="...")
             words = printable(f"{call.invoked.f}: {message}")
         else:
             words = answer_words(call)
-        has_request_in_between = any(call.invoked.index < index < row.index for index in self._excerpt.calls)
+        has_request_in_between = any(call.invoked.index < index < completion.index for index in self._excerpt.calls)
         if has_request_in_between:  # The reader could not tell which request this answers.
             words += f" ({request_words(call)})"
         return words
 
-    def _answering_node(self, row: Operation, call: Call) -> str | None:
+    def _answering_node(self, completion: Operation, call: Call) -> str | None:
         """Return the node whose answer completed an operation, or None if no answer came."""
         if reply := self._replies.get(call.invoked.index):
-            has_arrived = reply.delivered_ns is not None and reply.delivered_ns <= row.time
-            if has_arrived and reply.row.process not in row.refused_by:
-                return reply.row.process
-        return call.node if row.is_answer else None
+            has_arrived = reply.delivered_ns is not None and reply.delivered_ns <= completion.time
+            if has_arrived and reply.sender not in completion.refused_by:
+                return reply.sender
+        return call.node if completion.is_answer else None
 
     def _client_at(self, node: str) -> str:
         return FAR_CLIENT if node in self._far_side else CLIENT
 
     def _is_shown(self, message: TracedMessage) -> bool:
-        row = message.row
-        is_between_nodes = row.process != row.dest and self._clients.isdisjoint([row.process, row.dest])
+        sender, receiver = message.sender, message.receiver
+        is_between_nodes = sender != receiver and self._clients.isdisjoint([sender, receiver])
         return is_between_nodes and message in self._excerpt.actions
 
     def _arrow(self, message: TracedMessage) -> Arrow:
-        row = message.row
+        is_of_call_or_periodic = message.thread is not None or message.is_periodic
         arrow = Arrow(
-            time_ns=row.time,
-            senders=(row.process,),
-            receivers=(row.dest,),
-            label=words_for(row.type, message.fields, self._info.vocabulary.message_captions.get(row.type)),
-            is_answer=row.in_reply_to is not None,
-            is_distinct=_is_new_broadcast(message),
-            rank=self._rank(message),
-            topic=row.type,
+            time_ns=message.row.time,
+            senders=(message.sender,),
+            receivers=(message.receiver,),
+            label=words_for(message.name, message.fields, self._info.vocabulary.message_captions.get(message.name)),
+            is_answer=message.row.in_reply_to is not None,
+            is_distinct=is_of_call_or_periodic and _is_delivered_broadcast(message),
+            rank=self._rank_of_message(message),
+            topic=message.name,
             transaction=work_id(self._info, message.fields),
         )
         return _with_fate_of(message, arrow)
 
-    def _rank(self, message: TracedMessage) -> StepRank:
+    def _rank_of_call(self, call: Call) -> StepRank:
+        return StepRank.ESSENTIAL if call.invoked.index in self._excerpt.scope.evidence.calls else StepRank.TURN
+
+    def _rank_of_message(self, message: TracedMessage) -> StepRank:
         excerpt = self._excerpt
-        if message.row.id in excerpt.evidence.messages:
+        if message.row.id in excerpt.scope.evidence.message_ids:
             return StepRank.ESSENTIAL
         if message.is_periodic:  # A heartbeat matters only as the cause of another step.
             return StepRank.REPEAT
         is_targeted = bool(message.faults & self._faults_at_a_type)
-        is_of_evidence = message.thread in excerpt.evidence.calls
+        is_of_evidence = message.thread in excerpt.scope.evidence.calls
         return StepRank.CLUE if is_targeted or is_of_evidence else StepRank.STEP
 
 
 def _targets_a_message_type(row: FaultRow) -> bool:
-    match = row.fault.single_messages()
+    match = row.fault.match_table()
     return row.phase == "applied" and bool(match and match.message)
 
 
-def _is_new_broadcast(message: TracedMessage) -> bool:
-    """Return whether a message is part of a broadcast that must not be drawn as a retry of an equal, earlier one.
-
-    This holds if the broadcast reached at least one node, and either belongs to an operation or is periodic.
-    """
-    copies = [each for each in message.round if each.row.process != each.row.dest]
-    is_broadcast = len(copies) > 1 and all(each.row.process == message.row.process for each in copies)
+def _is_delivered_broadcast(message: TracedMessage) -> bool:
+    """Return whether its sender sent this message to several nodes, and it reached at least one."""
+    copies = [each for each in message.round.messages if each.sender != each.receiver]
+    is_broadcast = len(copies) > 1 and all(each.sender == message.sender for each in copies)
     has_arrived = any(each.delivered_ns is not None for each in copies)
-    return is_broadcast and has_arrived and (message.thread is not None or message.is_periodic)
+    return is_broadcast and has_arrived
 
 
 def _is_late(message: TracedMessage) -> bool:

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.reports.sequence.arrows import Arrows
-from chaosctl.reports.sequence.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, Step
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, TracedMessage, work_id
 from chaosctl.reports.sequence.words import words_for
@@ -21,18 +21,18 @@ def key_steps_of(recording: Recording, excerpt: Excerpt) -> Iterator[Step]:
     info = recording.info
     arrows = Arrows(recording, excerpt, far_side=())
     told = _told_actions(info, excerpt)
-    for entry in excerpt.entries:
+    for entry in excerpt.logs.entries:
         action = entry.message if isinstance(entry, Delivered) else entry
         if not isinstance(action, Action) or action not in told:
             continue
         text = _explanation(info, action)
         if isinstance(action, Emitted):
             yield Note(time_ns=action.row.time, lifelines=(action.row.node,), text=text, topic=action.row.event)
-        elif action.row.dest in info.nodes:
+        elif action.receiver in info.nodes:
             drawn = arrows.of_arrival(entry) if isinstance(entry, Delivered) else arrows.of_departure(action)
             yield from (replace(arrow, label=text) for arrow in drawn)
         elif entry is action and not action.lost_because:
-            yield Note(time_ns=action.row.time, lifelines=(action.row.process,), text=text, topic=action.row.type)
+            yield Note(time_ns=action.row.time, lifelines=(action.sender,), text=text, topic=action.row.type)
 
 
 def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
@@ -42,7 +42,7 @@ def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
     reader would mistake the mixed steps of two transactions for one transaction.
     """
     explained = []
-    for entry in excerpt.entries:
+    for entry in excerpt.logs.entries:
         if isinstance(entry, Action) and entry in excerpt.actions and _explanation(info, entry):
             explained.append(entry)
 
@@ -55,13 +55,13 @@ def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
 
 def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> Iterator[Action]:
     """Yield actions, beginning with those whose transaction the reader most wants to see."""
-    yield from excerpt.cited
-    yield from excerpt.fault_targets
+    yield from excerpt.logs.cited_actions
+    yield from excerpt.logs.fault_targets
     messages = [action for action in explained if isinstance(action, TracedMessage)]
     yield from (message for message in messages if message.lost_because)
     yield from (message for message in messages if message.faults)
 
-    others = [*excerpt.milestone_events, *explained]
+    others = [*excerpt.logs.milestone_events, *explained]
     # Refused transactions come last, because a refusal that happened by chance would hide how the protocol works. In a
     # script, a refusal is intended, so the order stays.
     if not info.load.is_scripted:

@@ -5,7 +5,7 @@ another fault              a note across all lifelines where it begins, and one 
 an event                   a note on its node, if it is evidence, changes the leader, or has a caption (words.py)
 a change of variables      a note on its node
 
-The excerpt is the part of the run that the diagram shows (excerpt.py). Each note gets a `StepRank`, which decides
+The excerpt is the part of the run that the diagram shows (excerpt/). Each note gets a `StepRank`, which decides
 whether it keeps its row if room is short.
 """
 
@@ -18,7 +18,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.sequence.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, NoteKind, StepRank
 from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words
@@ -41,7 +41,7 @@ class Notes:
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
         self._by_chaosctl = " (by chaosctl: duration is over)" if recording.complete else " (by chaosctl)"
-        self._event_counts = Counter(event.name for event in excerpt.events)
+        self._event_counts = Counter(event.name for event in excerpt.logs.events)
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:
         """Yield the note for the `row` at which a fault was applied or healed, if it has one."""
@@ -49,7 +49,9 @@ class Notes:
         fault = self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
-        is_of_excerpt = fault in excerpt.faults and row.time <= max(excerpt.end_ns, excerpt.evidence.last_ns)
+        is_of_excerpt = fault in excerpt.scope.faults and row.time <= max(
+            excerpt.scope.end_ns, excerpt.scope.evidence.last_ns
+        )
         if not is_of_excerpt and not excerpt.spans(row.time):
             return
 
@@ -72,7 +74,7 @@ class Notes:
                 lifelines=(row.node,),
                 text=event_words(row, self._info),
                 kind=event_kind(row, self._info),
-                is_evidence=row.id in self._excerpt.evidence.events,
+                is_evidence=row.id in self._excerpt.scope.evidence.event_ids,
                 rank=rank,
                 topic=event.name,
                 transaction=work_id(self._info, row.fields),
@@ -81,11 +83,11 @@ class Notes:
     def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note:
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
-            events = [event.row for event in self._excerpt.events]
+            events = [event.row for event in self._excerpt.logs.events]
             text = printable(style.start_words + circumstances_of(row, events))
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
 
-        if row.fault.targets_certain_messages(fault.row) and not self._excerpt.shows_each_fault:
+        if row.fault.targets_certain_messages(fault.row) and not self._excerpt.scope.shows_each_fault:
             # The note gets the lowest rank, because the arrows of the targeted messages already show the fault.
             rank = StepRank.REPEAT
         return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
@@ -113,11 +115,11 @@ class Notes:
     def _event_rank(self, event: Emitted) -> StepRank | None:
         """Return the rank of a node's event, or None if it is not shown."""
         row, excerpt = event.row, self._excerpt
-        if row.id in excerpt.evidence.events:
+        if row.id in excerpt.scope.evidence.event_ids:
             return StepRank.ESSENTIAL
-        if event not in excerpt.actions or row.event not in excerpt.shown_events:
+        if event not in excerpt.actions or row.event not in excerpt.logs.notable_event_names:
             return None
-        if event_kind(row, self._info) != "event" or event in excerpt.milestone_events:
+        if event_kind(row, self._info) != "event" or event in excerpt.logs.milestone_events:
             return StepRank.TURN
         if row.fields.get("leader") == row.node:  # The note would say "n4 follows n4".
             return None

@@ -1,7 +1,7 @@
 """Puts together the sequence diagram of a run.
 
 An application's diagram follows one request (request.py). The diagram of a pattern, a user's node program or a service
-shows nodes. For such a run, excerpt.py chooses the *excerpt* to show, whose entries then become arrows and notes. The
+shows nodes. For such a run, excerpt/ chooses the *excerpt* to show, whose entries then become arrows and notes. The
 clients and the busiest nodes get a lifeline.
 
 If a partition cuts the nodes in two, its second group is the *far side*. It stands on the right, behind a `Wall`.
@@ -10,24 +10,27 @@ If a partition cuts the nodes in two, its second group is the *far side*. It sta
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import takewhile
+from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_steps
 from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.details.harms import failed_checks
-from chaosctl.reports.sequence.arrows import FAR_CLIENT, Arrows
+from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiagram
-from chaosctl.reports.sequence.diagram import Diagram, Lifeline, Wall
-from chaosctl.reports.sequence.excerpt import Excerpt, choose_excerpt, excerpt_of_operations
+from chaosctl.reports.sequence.diagram import FAR_CLIENT, Diagram, Lifeline, Wall
+from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check, excerpt_of_first_fault, excerpt_of_threshold
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.key_steps import key_steps_of
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
-from chaosctl.reports.sequence.priorities import Priorities
+from chaosctl.reports.sequence.priorities import DrawnStep, Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
@@ -43,44 +46,63 @@ def diagram_of(run: StoredRun) -> Diagram | None:
 
     Return None if there is nothing to draw.
     """
-    checks = failed_checks(run)
-    failures = checks or _missed_thresholds(run)
-    name, failed = next(iter(failures.items()), ("", None))
+    recording = run.recording
+    failure = _first_failure(run)
+    result = failure.result if failure else None
     try:
-        if run.recording.info.setup.is_counterexample:
-            diagram = _diagram_of_counterexample(run, failed)
-        elif flow := first_request(run.recording, failed):
+        if recording.info.setup.is_counterexample:
+            diagram = _diagram_of_counterexample(run, result)
+        elif flow := first_request(recording, result):
             diagram = diagram_of_request(flow)
-        elif failed and not checks:
-            diagram = _diagram_of_nodes(run.recording, excerpt_of_operations(run.recording, failed))
         else:
-            if failed:
-                name, failed = failure_to_draw(run, name, failed)
-            excerpt = replace(choose_excerpt(run.recording, failed), lost_writes=lost_operations(run))
-            diagram = _diagram_of_nodes(run.recording, excerpt)
+            if failure and not failure.is_threshold:
+                failure = _Failure(*failure_to_draw(run, failure.name, failure.result))
+            diagram = _diagram_of_nodes(recording, _excerpt_of(run, failure))
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
-        run.recording.notes.append(str(error))
+        recording.notes.append(str(error))
         return None
     if not diagram.lifelines or not diagram.steps:
         return None
-    if failed is None:
-        return diagram
-
-    times_ns = [step.time_ns for step in diagram.steps] + [piece.time_ns or 0 for piece in failed.evidence]
-    if failed.overdue is not None:
-        times_ns.append(failed.overdue.until_ns or run.recording.info.end_ns)
-    text = printable(f"{name}: {failed.why}")
-    violation = Note(time_ns=max(times_ns), text=text, kind="violation", rank=StepRank.ESSENTIAL)
-    return replace(diagram, steps=[*diagram.steps, violation])
+    return _with_violation(diagram, failure, recording.info) if failure else diagram
 
 
-def _missed_thresholds(run: StoredRun) -> dict[str, CheckResult]:
-    """Return the first missed threshold in the form of a failed check, if operations explain it."""
+class _Failure(NamedTuple):
+    """A failed check or a missed threshold."""
+
+    name: str
+    result: CheckResult
+    is_threshold: bool = False
+
+
+def _first_failure(run: StoredRun) -> _Failure | None:
+    """Return the first failed check, or else the first missed threshold if it has evidence."""
+    if checks := failed_checks(run):
+        name, check = next(iter(checks.items()))
+        return _Failure(name, check)
     thresholds = run.verdict.thresholds if run.verdict else []
     missed = next((threshold for threshold in thresholds if threshold.result == "fail"), None)
     if missed is None or not missed.evidence:
-        return {}
-    return {missed.metric: CheckResult(missed.result, missed.evidence[0].text, missed.evidence)}
+        return None
+    result = CheckResult(missed.result, missed.evidence[0].text, missed.evidence)
+    return _Failure(missed.metric, result, is_threshold=True)
+
+
+def _excerpt_of(run: StoredRun, failure: _Failure | None) -> Excerpt:
+    if failure and failure.is_threshold:
+        return excerpt_of_threshold(run.recording, failure.result)
+    excerpt = excerpt_of_check(run.recording, failure.result) if failure else excerpt_of_first_fault(run.recording)
+    return replace(excerpt, lost_writes=lost_operations(run))
+
+
+def _with_violation(diagram: Diagram, failure: _Failure, info: RunInfo) -> Diagram:
+    """Return the diagram with a last note that says what has failed."""
+    result = failure.result
+    times_ns = [step.time_ns for step in diagram.steps] + [piece.time_ns or 0 for piece in result.evidence]
+    if result.overdue is not None:
+        times_ns.append(result.overdue.until_ns or info.end_ns)
+    text = printable(f"{failure.name}: {result.why}")
+    violation = Note(time_ns=max(times_ns), text=text, kind="violation", rank=StepRank.ESSENTIAL)
+    return replace(diagram, steps=[*diagram.steps, violation])
 
 
 def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Diagram:
@@ -99,7 +121,7 @@ def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Di
 
 
 def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
-    partition = excerpt.partition
+    partition = excerpt.scope.partition
     far_side = partition.row.groups[1] if partition else ()
 
     drawn = sorted(_steps_of(recording, excerpt, far_side), key=_drawing_order)
@@ -108,21 +130,25 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
     lifelines = _lifelines(recording, steps, far_side)
     names = [lifeline.name for lifeline in lifelines]
     nodes = [name for name in names if name in recording.info.nodes]
-    wall = None
-    first_far_position = next((position for position, name in enumerate(names) if name in far_side), 0)
-    if partition and first_far_position > 0:  # A wall needs lifelines on both sides.
-        wall = Wall(first_far_position, partition)
     return Diagram(
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
         caption=_caption(recording.info),
         causes=priorities.causes,
-        parts=list(priorities.parts()),
+        groups=list(priorities.groups()),
         key_steps=list(_on_lifelines(list(key_steps_of(recording, excerpt)), nodes)),
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
-        wall=wall,
+        wall=_wall(partition, names) if partition else None,
     )
+
+
+def _wall(partition: FaultPeriod, names: Sequence[str]) -> Wall | None:
+    """Return the wall between these lifelines, or None if one side has no lifeline."""
+    far_side = partition.row.groups[1]
+    near = list(takewhile(lambda name: name not in far_side, names))
+    far = names[len(near) :]
+    return Wall(len(near), partition) if near and far else None
 
 
 def _caption(info: RunInfo) -> str:
@@ -131,12 +157,46 @@ def _caption(info: RunInfo) -> str:
     return f"Left out: other operations{nodes}, and {messages}."
 
 
-def _operations_to_draw(recording: Recording, excerpt: Excerpt, arrows: Arrows) -> dict[int, tuple[Operation, Call]]:
-    """Return the invocations and completions that need a step, each with its call, by their index."""
-    rows = {}
+def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -> Iterator[DrawnStep]:
+    """Yield the arrows and notes in the order of the logs."""
+    arrows = Arrows(recording, excerpt, far_side)
+    notes = Notes(recording, excerpt)
+    entries = excerpt.logs.entries
+    unplaced = _steps_of_operations(recording, excerpt, arrows)
+    for position, entry in enumerate(entries):
+        match entry:
+            case Operation() if entry.index in unplaced:
+                yield unplaced.pop(entry.index)
+            case TracedMessage() if (completion := arrows.answer_before_crash(entry)) and completion.index in unplaced:
+                # Draw the answer where it was sent. At its arrival, it would seem to come from a node that is down.
+                answer = unplaced.pop(completion.index).step
+                yield DrawnStep(completion, replace(answer, time_ns=entry.row.time))
+            case TracedMessage():
+                yield from _showing(entry, arrows.of_departure(entry))
+            case Delivered():
+                yield from _showing(entry, arrows.of_arrival(entry))
+            case FaultRow():
+                yield from _showing(entry, notes.of_fault(entry))
+            case Emitted():
+                following = entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
+                if not commits_at_once(entry.row, following):
+                    yield from _showing(entry, notes.of_event(entry))
+    # If the excerpt was too long to read whole, its entries lack some operations. We draw those too.
+    for index in sorted(unplaced):
+        yield unplaced[index]
+
+
+def _showing(entry: Entry, steps: Iterable[Step]) -> list[DrawnStep]:
+    return [DrawnStep(entry, step) for step in steps]
+
+
+def _steps_of_operations(recording: Recording, excerpt: Excerpt, arrows: Arrows) -> dict[int, DrawnStep]:
+    """Return the steps of invocations and completions, by their index in the history."""
+    steps = {}
     for call in excerpt.calls.values():
-        for row in call.rows:
-            rows[row.index] = row, call
+        steps[call.invoked.index] = DrawnStep(call.invoked, arrows.of_invocation(call))
+        if call.completed:
+            steps[call.completed.index] = DrawnStep(call.completed, arrows.of_completion(call.completed, call))
     # The request of an operation that we do not follow may still have caused a step that we show. The diagram then gets
     # the invocation of that operation, but not its completion.
     causing = {
@@ -144,39 +204,11 @@ def _operations_to_draw(recording: Recording, excerpt: Excerpt, arrows: Arrows) 
     }
     for call in calls_of(recording):
         if call.invoked.index in causing:
-            rows[call.invoked.index] = call.invoked, call
-    return rows
+            steps[call.invoked.index] = DrawnStep(call.invoked, arrows.of_invocation(call))
+    return steps
 
 
-def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -> Iterator[tuple[Entry, Step]]:
-    """Yield the arrows and notes in order of time, each with the entry that it shows."""
-    arrows = Arrows(recording, excerpt, far_side)
-    notes = Notes(recording, excerpt)
-    undrawn = _operations_to_draw(recording, excerpt, arrows)
-    for position, entry in enumerate(excerpt.entries):
-        steps: Iterable[Step] = ()
-        match entry:
-            case Operation() if entry.index in undrawn:
-                steps = [arrows.of_operation(*undrawn.pop(entry.index))]
-            case TracedMessage() if (row := arrows.answer_before_crash(entry)) and row.index in undrawn:
-                # Draw the answer where it was sent. At its arrival, it would seem to come from a node that is down.
-                yield row, replace(arrows.of_operation(*undrawn.pop(row.index)), time_ns=entry.row.time)
-            case TracedMessage():
-                steps = arrows.of_departure(entry)
-            case Delivered():
-                steps = arrows.of_arrival(entry)
-            case FaultRow():
-                steps = notes.of_fault(entry)
-            case Emitted():
-                following = excerpt.entries[position + 1 : position + 1 + MAX_LOCAL_COMMIT_ENTRIES]
-                steps = () if commits_at_once(entry.row, following) else notes.of_event(entry)
-        yield from ((entry, step) for step in steps)
-    # If the excerpt was too long to read whole, its entries lack some operations. We draw those too.
-    for _, (row, call) in sorted(undrawn.items()):
-        yield row, arrows.of_operation(row, call)
-
-
-def _drawing_order(drawn: tuple[Entry, Step]) -> tuple[int, int]:
+def _drawing_order(drawn: DrawnStep) -> tuple[int, int]:
     """Return a sort key that orders steps by time, and puts causes before their effects within one instant.
 
     First come the steps of the nodes, then a fault that those steps triggered, and then the operations whose
@@ -197,8 +229,8 @@ def _lifelines(recording: Recording, steps: Sequence[Step], far_side: Sequence[s
     """Return the clients and the busiest nodes, each side of a partition together."""
     info = recording.info
     weights: Counter[str] = Counter()
-    for step in steps:  # One step outweighs many of the next lower rank.
-        weights.update(dict.fromkeys(step.lifelines, 100 ** (StepRank.REPEAT - step.rank)))
+    for step in steps:
+        weights.update(dict.fromkeys(step.lifelines, step.rank.weight))
     names = [name for name in dict.fromkeys([*info.nodes, *weights]) if name not in (CLIENT, FAR_CLIENT)]
     if len(names) > MAX_NODES:
         busiest = sorted(names, key=lambda name: -weights[name])[:MAX_NODES]

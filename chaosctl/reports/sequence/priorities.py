@@ -1,7 +1,7 @@
 """Tells which steps of an excerpt explain which, and which of them the reader needs most.
 
-A diagram has few rows. It fills them with *parts*. A part is a group of steps, such as all steps of one operation,
-which is drawn whole and with all its causes, or not at all. The parts come in this order:
+A diagram has few rows. It fills them with groups of steps, such as all steps of one operation. A group is drawn whole
+and with all its causes, or not at all. The groups come in this order:
 
 1. The faults, the evidence of a failure, and what the faults targeted.
 2. The changes of the leader that precede a failure, the latest first. Then the first change and its election.
@@ -14,19 +14,28 @@ arrow or note that shows an entry.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.faults.row import FaultRow
-from chaosctl.reports.sequence.excerpt import MAX_FAULTS, Excerpt, is_scripted
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.scope import MAX_FAULTS, is_scripted
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Action, Delivered, Entry, Thread, TracedMessage
 
 
-class Priorities:
-    """The causes and the parts of a diagram. `drawn` has each step with the entry that it shows, in order."""
+class DrawnStep(NamedTuple):
+    """A step, and the entry of the logs that it shows."""
 
-    def __init__(self, recording: Recording, excerpt: Excerpt, drawn: Sequence[tuple[Entry, Step]]) -> None:
+    entry: Entry
+    step: Step
+
+
+class Priorities:
+    """The causes and the groups of a diagram. `drawn` has its steps in order."""
+
+    def __init__(self, recording: Recording, excerpt: Excerpt, drawn: Sequence[DrawnStep]) -> None:
         self._excerpt = excerpt
         self._drawn = drawn
         self._is_scripted = is_scripted(recording)
@@ -36,8 +45,8 @@ class Priorities:
         self.causes: defaultdict[Step, list[Step]] = defaultdict(list)
         self._link()
 
-    def parts(self) -> Iterator[list[Step]]:
-        """Yield the parts, the most important first."""
+    def groups(self) -> Iterator[list[Step]]:
+        """Yield the groups, the most important first."""
         faults = [step for entry, step in self._drawn if isinstance(entry, FaultRow)]
         node_faults = [step for step in faults if step.lifelines]
         max_notes = 2 * MAX_FAULTS  # A fault has a note where it starts, and a note where it ends.
@@ -46,7 +55,7 @@ class Priorities:
         for _, step in reversed(self._drawn):
             if step.rank == StepRank.ESSENTIAL:
                 yield [step]
-        for action in self._excerpt.fault_targets:
+        for action in self._excerpt.logs.fault_targets:
             yield self._steps_showing([action])
         yield from self._elections()
         yield from self._milestones()
@@ -57,8 +66,8 @@ class Priorities:
             yield [step]
 
     def _milestones(self) -> Iterator[list[Step]]:
-        for milestone in self._excerpt.milestones:
-            events = [event for event in self._excerpt.milestone_events if event.row.id in milestone.events]
+        for milestone in self._excerpt.scope.milestones:
+            events = [event for event in self._excerpt.logs.milestone_events if event.row.id in milestone.events]
             yield self._steps_showing(events)
 
     def _followed_operations(self) -> Iterator[list[Step]]:
@@ -72,22 +81,22 @@ class Priorities:
             yield from [*ends[:1], starts, *ends[1:]]
             return
         for thread, call in calls.items():
-            if thread not in self._excerpt.evidence.calls:
+            if thread not in self._excerpt.scope.evidence.calls:
                 rows = [self._operations[row.index] for row in call.rows]
                 steps = self._steps_of(thread)
-                # Offer three parts, in case the larger ones do not fit: all steps of the operation, its steps up to the
-                # answer, and only its request and its answer.
+                # Offer three groups, in case the larger ones do not fit: all steps of the operation, its steps up to
+                # the answer, and only its request and its answer.
                 yield [*rows, *steps]
                 yield [*rows, *(step for step in steps if step.time_ns <= call.ended_ns)]
                 yield rows
 
     def _elections(self) -> Iterator[list[Step]]:
-        """Yield the parts that show new leaders, and the election of the first new leader.
+        """Yield the groups that show new leaders, and the election of the first new leader.
 
         We cannot find an election by following causes, because the logs do not tell why a timer was set. So we take all
         steps before the victory that belong to no operation.
         """
-        start_ns, failure_ns = self._excerpt.start_ns, self._excerpt.evidence.last_ns
+        start_ns, failure_ns = self._excerpt.scope.start_ns, self._excerpt.scope.evidence.last_ns
         victories: list[Step] = [step for _, step in self._drawn if isinstance(step, Note) and step.kind == "leads"]
         before_failure = [step for step in victories if start_ns <= step.time_ns < failure_ns]
         for victory in reversed(before_failure[-MAX_FAULTS:]):
@@ -100,7 +109,7 @@ class Priorities:
         steps_of_winner = [step for step in election if step.lifelines[:1] == first.lifelines]
         yield [first]
         yield steps_of_winner
-        if not failure_ns:  # A failure needs the rows for its evidence.
+        if not self._excerpt.scope.is_of_failure:  # A failure needs the rows for its evidence.
             yield election
 
     def _steps_showing(self, actions: Iterable[Action]) -> list[Step]:
@@ -122,7 +131,7 @@ class Priorities:
         for thread, call in self._excerpt.calls.items():
             if call.completed:
                 self.causes[self._operations[call.completed.index]].append(self._operations[thread])
-        for entry in self._excerpt.entries:
+        for entry in self._excerpt.logs.entries:
             step = steps.get(id(entry))
             if isinstance(entry, Delivered) and step:  # A late or second arrival, from which all later effects follow.
                 self.causes[step] += self._shown_by.get(entry.message, [])
@@ -140,10 +149,10 @@ class Priorities:
         """Return the step that shows a message from or to a client: the start or the end of its operation."""
         if action.thread is None or not isinstance(action, TracedMessage):
             return None
-        if action.row.process in self._clients:
+        if action.sender in self._clients:
             return self._operations.get(action.thread)
         call = self._excerpt.calls.get(action.thread)
-        if call is None or call.completed is None or action.row.dest not in self._clients:
+        if call is None or call.completed is None or action.receiver not in self._clients:
             return None
         is_in_time = action.delivered_ns is not None and action.delivered_ns <= call.ended_ns
         return self._operations[call.completed.index] if is_in_time else None

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.sequence.excerpt import excerpt_of_failure
+from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.words import request_words
 
 MAX_FAULTS_OF_LOSS = 3
@@ -47,7 +47,7 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     lost = lost_operations(run)
     if lost and (losses := main_losses(recording)):
         write, read, faults = losses[0]
-        cited = excerpt_of_failure(recording, check).calls
+        cited = scope_of_failure(recording, check).evidence.calls
         # If the check cites a final read, we prefer an earlier read that shows the loss. A final read comes after all
         # faults, so all of them would seem to be the cause.
         is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final

@@ -38,6 +38,16 @@ class StepRank(IntEnum):
     REPEAT = 4
     """A step that tells nothing new, usually because several earlier steps were like it."""
 
+    @property
+    def is_turning_point(self) -> bool:
+        return self in (StepRank.ESSENTIAL, StepRank.TURN)
+
+    @property
+    def weight(self) -> int:
+        """How much a step counts in a sum: as much as 100 steps of the next rank."""
+        weight: int = 100 ** (StepRank.REPEAT - self)
+        return weight
+
 
 MAX_ALIKE = {StepRank.TURN: 4, StepRank.CLUE: 6, StepRank.STEP: 2}
 """By rank, how many steps with the same topic keep that rank. Any further step drops to REPEAT."""

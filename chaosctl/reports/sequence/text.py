@@ -83,7 +83,7 @@ def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols)
 def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
     """Return the legend for `narrow_lines`: the signs for a leader, a partition and a lost message, if they occur."""
     is_used = {
-        "┃ leads": any("leader" in row.states for row in rows),
+        "┃ leads": any("leader" in row.statuses for row in rows),
         "╏ partition": any(row.is_split for row in rows),
         "─✗ lost message": any(isinstance(row.step, Arrow) and row.step.lost for row in rows),
     }
@@ -176,8 +176,8 @@ class _Layout:
 
     def lifelines(self, row: DiagramRow) -> "_Line":
         line = _Line(self._width)
-        for column, state in zip(self._columns.values(), row.states, strict=True):
-            line.write(column, SIGN_BY_STATUS[state])
+        for column, status in zip(self._columns.values(), row.statuses, strict=True):
+            line.write(column, SIGN_BY_STATUS[status])
         if row.is_split and (wall := self._diagram.wall):
             line.write(self._spacing * wall.position - self._spacing // 2, "╏")
         return line

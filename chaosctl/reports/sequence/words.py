@@ -106,23 +106,29 @@ def answer_words(call: Call) -> str:
     """Return "ok: value 36", without what only repeats the request. An error names its operation: "read: timeout"."""
     if call.outcome != "ok":
         return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
-    result = call.result
     match call.invoked.f, call.invoked.value, call.result:
         case "txn", _, list() as steps if words := _transaction_words(steps, is_answer=True):
             return f"ok: {words}"
-        case _, dict() as request, dict():  # Only the new fields.
-            result = {key: value for key, value in result.items() if request.get(key) != value}
         case "read", list(), list([_, None]):
             return "ok: no value"
-        case "read", list(), list([_, value]):  # A read of key 1 returns [1, 36].
-            result = value
-        case _, list() as arguments, _ if result == arguments:  # A write of [1, 36] returns [1, 36].
-            return "ok"
 
+    result = _new_part_of_result(call)
     text = _value_text(result)
     if isinstance(result, int | str) and call.invoked.f in ("read", "propose"):
         return f"ok: value {text}"  # A bare number would look like a status code.
     return f"ok: {text}" if text else "ok"
+
+
+def _new_part_of_result(call: Call) -> Any:
+    """Return the result without what only repeats the request."""
+    match call.invoked.f, call.invoked.value, call.result:
+        case _, dict() as request, dict() as answer:
+            return {key: value for key, value in answer.items() if request.get(key) != value}
+        case "read", list(), list([_, value]):  # A read of key 1 returns [1, 36].
+            return value
+        case _, list() as arguments, _ if call.result == arguments:  # A write of [1, 36] returns [1, 36].
+            return None
+    return call.result
 
 
 def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
@@ -145,38 +151,48 @@ def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
     """Return where in its protocol a node was hit, and what it lost: " after sending vote; not on disk: term".
 
-    `events` has the events around the start of the fault. Two kinds of event tell what was not yet on disk.
-    "answered_early" says that a node answered before it had synced a change, which holds until its next sync or start.
-    "point_reached" lists the unsynced keys at a point in the code, and counts if that point triggered the fault.
+    `events` has the events around the start of the fault.
     """
-    text = ""
-    unsynced: list[str] = []
-    for event in events:
-        if event.node not in fault.targets:
-            continue
-        if event.event == "answered_early" and event.time <= fault.time:
-            unsynced = [f"the change behind its {event.fields.get('answer')}"]
-        elif event.event in ("synced", "ready") and event.time <= fault.time:
-            unsynced = []
-        elif event.event == "point_reached" and abs(event.time - fault.time) <= MAX_TRIGGER_NS:
-            text = f" {_point_words(str(event.fields.get('point')))}"
-            # Each key is recorded as "role/key", and we drop the role.
-            keys = [str(key).partition("/")[2] for key in event.fields.get("unsynced", ())]
-            # Under "seen/", `claim_request` notes the requests that a role has handled. They explain nothing.
-            unsynced = [key for key in keys if not key.startswith("seen/")] or unsynced
+    of_targets = [event for event in events if event.node in fault.targets]
+    points = [str(event.fields.get("point")) for event in of_targets if _is_triggering_point(event, fault)]
+    text = f" {_point_words(points[-1])}" if points else ""
     if not isinstance(fault.fault, Crash):
         return text
-    if unsynced:
+    if unsynced := _unsynced_at(fault, of_targets):
         text += f"; not on disk: {', '.join(unsynced[:2])}"
     return text + fault.fault.loss_phrase()
+
+
+def _is_triggering_point(event: EventRow, fault: FaultRow) -> bool:
+    return event.event == "point_reached" and abs(event.time - fault.time) <= MAX_TRIGGER_NS
+
+
+def _unsynced_at(crash: FaultRow, events: Sequence[EventRow]) -> list[str]:
+    """Return what was not yet on disk at a crash, according to the latest event that tells."""
+    for event in reversed(events):
+        if _is_triggering_point(event, crash) and (keys := _unsynced_keys(event)):
+            return keys
+        if event.time > crash.time:
+            continue
+        if event.event == "answered_early":  # The node answered before it had synced a change.
+            return [f"the change behind its {event.fields.get('answer')}"]
+        if event.event in ("synced", "ready"):
+            return []
+    return []
+
+
+def _unsynced_keys(point: EventRow) -> list[str]:
+    keys = [str(key).partition("/")[2] for key in point.fields.get("unsynced", ())]  # Each is recorded as "role/key".
+    # Under "seen/", `claim_request` notes the requests that a role has handled. They explain nothing.
+    return [key for key in keys if not key.startswith("seen/")]
 
 
 def _point_words(point: str) -> str:
     """Turn "role.send.vote:post" into 'after sending vote', and "role.decision:pre" into 'before saving "decision"'."""
     _role, _, step = point.partition(".")
     call, _, side = step.partition(":")
-    write, _, message = call.partition(".")
-    action = f"sending {message}" if message else f'saving "{write}"'
+    name, _, message = call.partition(".")
+    action = f"sending {message}" if message else f'saving "{name}"'
     return f"before {action}" if side == "pre" else f"after {action}"
 
 

@@ -34,7 +34,8 @@ from chaosctl.reports.details.harms import (
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.rows import SummaryRow, row_of, threshold_on, thresholds_of
 from chaosctl.reports.timeline.facts import roles_at
-from chaosctl.reports.timeline.outages import fault_behind_downtime, further_outages, longest_outage_phrase
+from chaosctl.reports.timeline.outage_words import further_outages, longest_outage_phrase
+from chaosctl.reports.timeline.outages import fault_behind_downtime
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
 from chaosctl.reports.wording.formatting import format_measured, join_nonempty
 from chaosctl.support.text import abbreviate, printable

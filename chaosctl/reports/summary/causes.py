@@ -22,7 +22,8 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.summary.promises import promise_advice, promise_without_crashes
+from chaosctl.reports.summary.crash_promises import promise_excusing_crashes
+from chaosctl.reports.summary.promises import promise_advice
 from chaosctl.reports.wording.formatting import format_rounded
 from chaosctl.support.units import NS_PER_S
 
@@ -48,7 +49,7 @@ def likely_causes(run: StoredRun) -> Iterator[str]:
         yield from _failures_by_design(run, verdict)
         yield from _broadcast_storm_hint(run)
         yield from _why_final_reads_were_stale(run, verdict)
-        # For a failed run whose log lines have times, `details/logs.py` chooses better lines to quote.
+        # For a failed run whose log lines have times, `details/log_quotes.py` chooses better lines to quote.
         if verdict.verdict != "fail" or not has_timed_logs(run):
             yield from _stderr_of_suspects(run, verdict)
 
@@ -149,7 +150,7 @@ def _crashed_servers_that_forget(run: StoredRun, verdict: VerdictDocument) -> It
     for name, why in recording.info.service.forgetful_servers.items():
         if not any(name in crash.targets for crash in crashes):
             continue
-        if promise_without_crashes(recording, verdict):
+        if promise_excusing_crashes(recording, verdict):
             yield f'{why} To accept that, write promise = "no-durability" in [expect].'
         else:
             yield why

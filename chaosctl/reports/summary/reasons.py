@@ -7,7 +7,7 @@
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.checks.liveness.majorities import single_points_of_failure
+from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import overlaps_of
@@ -15,9 +15,11 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
-from chaosctl.reports.details.aftermath import file_call_sentences, lasting_slowness, loss_sentence
+from chaosctl.reports.details.file_calls import file_call_sentences
 from chaosctl.reports.details.harms import failed_checks, found_harms
+from chaosctl.reports.details.loss_sentence import loss_sentence
 from chaosctl.reports.details.refusals import refusals_note, undeclared_status_hints
+from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
 from chaosctl.reports.summary.design import faults_after_the_decision, why_no_takeover
@@ -25,7 +27,7 @@ from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.summary.stops import ignored_signals, repeated_steps, short_file_sentences
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
-    format_bounds,
+    format_limits,
     join_nonempty,
 )
 from chaosctl.support.text import plural
@@ -176,5 +178,5 @@ def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
         number_text(run, threshold.metric, threshold, at_least="at least") or "no value",
         time_share_words(run, threshold.metric),
     )
-    allowed = format_bounds(threshold.min, threshold.max, unit, strict=threshold.strict)
+    allowed = format_limits(threshold.min, threshold.max, unit, strict=threshold.strict)
     return f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}."

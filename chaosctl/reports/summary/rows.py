@@ -30,12 +30,12 @@ from chaosctl.reports.details.unserved import costly_default
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     PHASE_LABELS,
-    format_bounds,
+    format_limits,
     format_measured,
     format_rounded,
     join_nonempty,
-    range_text,
     slice_label,
+    uncertainty_text,
 )
 from chaosctl.support.text import printable
 
@@ -104,7 +104,7 @@ def row_of(run: StoredRun, name: str, measured: MeasuredValue | ThresholdResult,
     words = run.recording.info.contract.price.get(name, "") if measured.value is not None else ""
     value = printable(join_nonempty(" ", number, words or time_share_words(run, name), _scope(run, measured)))
     if isinstance(measured, ThresholdResult):
-        limits = format_bounds(measured.min, measured.max, unit_of(run, name), strict=measured.strict)
+        limits = format_limits(measured.min, measured.max, unit_of(run, name), strict=measured.strict)
         return SummaryRow(printable(name), value, f"threshold: {limits}", measured.result)
 
     if run.verdict and run.verdict.disturbance and depends_on_time(name):
@@ -120,8 +120,8 @@ def number_text(run: StoredRun, name: str, measured: MeasuredValue | ThresholdRe
     if overall := overall_value(run, name):
         measured = replace(measured, samples=overall.samples)
         precision_s = overall.extra.get("precision_s", 0)
-    number = format_measured(measured, unit_of(run, name), at_least=at_least, precision_s=precision_s)
-    return range_text(measured) or number
+    number = format_measured(measured, unit_of(run, name), at_least=at_least, threshold_precision_s=precision_s)
+    return uncertainty_text(measured) or number
 
 
 def _scope(run: StoredRun, measured: MeasuredValue | ThresholdResult) -> str:

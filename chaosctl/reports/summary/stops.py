@@ -16,7 +16,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, fatal_last_power_cut, recorded_steps
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.node_faults import Crash
-from chaosctl.reports.details.aftermath import blamed_faults
+from chaosctl.reports.details.harms import blamed_faults
 from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
 from chaosctl.support.units import to_ns

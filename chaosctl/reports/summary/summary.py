@@ -24,7 +24,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.machine import slowdown_advised
 from chaosctl.experiment.system_text import system_text
 from chaosctl.reports.details.limits import blind_spots, not_checked, not_tried, untested_notes
-from chaosctl.reports.details.logs import Quotes, quotes_of
+from chaosctl.reports.details.log_quotes import Quotes, quotes_of
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.summary.answers import (

@@ -117,7 +117,7 @@ def _fault_timeline_parts(
         return parts
     for entry in fault_timeline.opened:
         rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
-        parts += ["", paragraph_of(f"In {entry.row.fault} and after it:", width), facts_table(rows, width)]
+        parts += ["", paragraph_of(f"In {entry.cells.fault} and after it:", width), facts_table(rows, width)]
     return parts
 
 

@@ -30,7 +30,7 @@ MAX_ORDER_OPERATIONS = 12
 
 def text_of(history: CheckedHistory) -> Iterator[str]:
     """Yield the lines, the verdicts first."""
-    description = f"{history.model}, {len(history.recording.operations)} rows of {history.format}"
+    description = f"{history.data_type}, {len(history.recording.operations)} rows of {history.format}"
     for name, check in history.checks.items():
         yield printable(f"{check.result.upper():8}{name}: {check.why}")
     yield printable(f"        {history.path} ({description})")

@@ -14,7 +14,7 @@ from rich.padding import Padding
 from rich.table import Column, Table
 from rich.text import Text
 
-from chaosctl.reports.details.logs import Quotes
+from chaosctl.reports.details.log_quotes import Quotes
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.summary.summary import Summary

@@ -97,6 +97,6 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     facts = []
     for fact in summary.facts:
         is_takeover = fact.kind == "leads" and fact.time_ns > since_ns
-        if is_takeover or not fact.is_detail:
+        if is_takeover or not fact.is_minor:
             facts.append(fact)
     return Group(parts.facts_table(fact_rows(summary.run, facts or summary.facts, limit), width), "")

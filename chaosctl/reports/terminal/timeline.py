@@ -20,7 +20,7 @@ from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
-from chaosctl.analysis.metrics.gaps import Gap, notable_outages
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.wording.fault_text import name_and_kind
 from chaosctl.reports.wording.formatting import slice_label, time_ticks
@@ -112,7 +112,7 @@ def _faults_by_kind(occurrences: tuple[FaultPeriod, ...]) -> Iterator[tuple[str,
         yield printable(name_and_kind(group[0].row) if has_one_name else kind), group
 
 
-def _bar(occurrences: Sequence[FaultPeriod | Gap], axis: TimeAxis, symbols: Symbols) -> str:
+def _bar(occurrences: Sequence[FaultPeriod | OutageEstimate], axis: TimeAxis, symbols: Symbols) -> str:
     """Fill the columns in which a fault was active, or an outage lasted."""
     active = {column for fault in occurrences for column in axis.columns_between(fault.start_ns, fault.end_ns)}
     return "".join(symbols.fault if column in active else " " for column in range(axis.columns))

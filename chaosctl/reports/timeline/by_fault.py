@@ -12,7 +12,7 @@ All text is printable, but not yet escaped for HTML or Markdown.
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import NamedTuple
@@ -27,9 +27,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.reports.details.aftermath import blamed_faults
 from chaosctl.reports.details.evidence import MAX_FACTS
-from chaosctl.reports.details.harms import failed_checks
+from chaosctl.reports.details.harms import blamed_faults, failed_checks
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.facts import facts_of, roles_at
 from chaosctl.reports.timeline.steps import (
@@ -66,23 +65,23 @@ class Detail(NamedTuple):
     """Whether it is the evidence of a failed check, or tells of lost writes."""
 
 
-@dataclass(eq=False)
-class FaultSummary:
-    """An entry of the timeline: one fault or the faults of one step, and all that happened until the next entry."""
+@dataclass(frozen=True, eq=False)
+class TimelineEntry:
+    """One fault or the faults of one step, and all that happened until the next entry."""
 
     number: int
     """Counts from 1."""
     faults: Sequence[FaultPeriod]
-    row: StepRow
+    cells: StepRow
     action: str
     """What chaosctl did, as a clause."""
     calls: Sequence[Call]
-    """The operations whose results `row` counts."""
+    """The operations whose results `cells` counts."""
     is_blamed: bool
     has_failed_to_recover: bool
-    lost_count: int = 0
+    lost_count: int
     """How many of the writes that were acknowledged during this entry were lost, then or later."""
-    details: list[Detail] = field(default_factory=list)
+    details: list[Detail]
 
     @property
     def start_ns(self) -> int:
@@ -104,7 +103,7 @@ class FaultSummary:
         return f"{self.lost_count} {plural(self.lost_count, 'write')} later lost" if self.lost_count else ""
 
     def results_by_node(self) -> list[tuple[str, str]]:
-        """Return what the clients of each node saw, or nothing if that would only repeat `row`."""
+        """Return what the clients of each node saw, or nothing if that would only repeat `cells`."""
         by_home: defaultdict[str, list[Call]] = defaultdict(list)
         for call in self.calls:
             by_home[call.home].append(call)
@@ -117,14 +116,14 @@ class FaultTimeline(NamedTuple):
     """The entries of a run, and the details from before the first entry and after the last."""
 
     before: list[Detail]
-    shown: list[FaultSummary]
+    shown: list[TimelineEntry]
     left_out: int
     """How many entries are missing from `shown`, because of `MAX_ENTRIES`."""
     after: list[Detail]
-    """The details from the time after `duration`, when chaosctl reads what the system has kept."""
+    """The details from the time after the grace period, when chaosctl reads what the system has kept."""
 
     @property
-    def opened(self) -> list[FaultSummary]:
+    def opened(self) -> list[TimelineEntry]:
         """The entries whose details a report shows without a click.
 
         These are the entries that are blamed for a failure, and the first entry with lost writes. If the timeline has
@@ -136,7 +135,7 @@ class FaultTimeline(NamedTuple):
         return [each for each in self.shown if each.is_blamed or each is first_loss]
 
     @property
-    def folded(self) -> list[FaultSummary]:
+    def folded(self) -> list[TimelineEntry]:
         """The first entries, which a page collapses if they would push the opened ones off the screen."""
         if not self.opened:
             return []
@@ -155,8 +154,8 @@ class FaultTimeline(NamedTuple):
         outages = outages_of(recording)
         takeovers = {each.fault.row.occurrence for each in leader_failures(recording)}
 
-        def badness(each: FaultSummary) -> tuple[bool, bool, int, bool, float]:
-            gaps = outages.of_faults(each.faults)
+        def badness(each: TimelineEntry) -> tuple[bool, bool, int, bool, float]:
+            gaps = outages.counted_for_faults(each.faults)
             down_s = max((gap.seconds for gap in gaps), default=0)
             is_takeover = each.faults[-1].row.occurrence in takeovers
             return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s
@@ -164,7 +163,7 @@ class FaultTimeline(NamedTuple):
         worst = sorted(self.shown, key=badness, reverse=True)[:limit]
         rows = [step_headings(recording)]
         for entry in sorted(worst, key=attrgetter("number")):
-            rows.append(entry.row._replace(effect=join_nonempty("; ", entry.row.effect, entry.lost_text)))
+            rows.append(entry.cells._replace(effect=join_nonempty("; ", entry.cells.effect, entry.lost_text)))
         if more := self.left_out + len(self.shown) - len(worst):
             rows.append(StepRow(f"... {more} more", "", "", ""))
         return rows
@@ -176,44 +175,31 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
     phases = Phases.of(recording)
     if not phases.faults or not info.has_real_programs:
         return None
-    blamed = {fault.row.occurrence for fault in blamed_faults(run)}
-    ineffective = ineffective_faults(recording)
-    entries = []
     groups = _groups(recording)
-    for number, group in enumerate(groups, 1):
+    before, *sections, after = _sections(run, groups)
+    blamed = {fault.row.occurrence for fault in blamed_faults(run)}
+    not_tried = ineffective_faults(recording)
+    entries = []
+    for number, (group, section) in enumerate(zip(groups, sections, strict=True), 1):
         is_blamed = any(fault.row.occurrence in blamed for fault in group.faults)
         if number > MAX_ENTRIES and not is_blamed:
             continue
-        entry = _summarize(recording, number, group, is_blamed=is_blamed)
-        if all(fault.row.name in ineffective for fault in group.faults):
-            entry.row = entry.row._replace(recovery="not tried: no effect")
+        entry = TimelineEntry(
+            number=number,
+            faults=group.faults,
+            cells=_cells(recording, group, not_tried),
+            action=_action(recording, group.faults),
+            calls=calls_between(recording, group.start_ns, group.until_ns),
+            is_blamed=is_blamed,
+            has_failed_to_recover=_has_failed_to_recover(recording, group),
+            lost_count=len(section.lost_writes_ns),
+            details=section.details(),
+        )
         entries.append(entry)
-
-    # `bisect_right(starts_ns, time)` gives the number of the entry to which a time belongs. With two entries:
-    #
-    #     starts_ns           first fault   second fault   end of the run
-    #     number       0 (before)  |      1      |      2       |  3 (after)
-    starts_ns = [group.faults[0].start_ns for group in groups]
-    end_ns = max(phases.end_ns, *(group.until_ns for group in groups), *starts_ns)
-    starts_ns.append(end_ns + 1)
-
-    details = _facts_by_entry(run, starts_ns)
-    lost_ns: defaultdict[int, list[int]] = defaultdict(list)
-    for time_ns in _lost_times_ns(run):
-        lost_ns[bisect_right(starts_ns, time_ns)].append(time_ns)
-    for harm in [*map(_lost_detail, lost_ns.values()), *_evidence(run)]:
-        details[bisect_right(starts_ns, harm.time_ns)].append(harm)
-    for lines in details.values():
-        lines.sort(key=attrgetter("time_ns"))
-
-    for entry in entries:
-        entry.details = details[entry.number]
-        entry.lost_count = len(lost_ns[entry.number])
-    left_out = len(groups) - len(entries)
-    return FaultTimeline(before=details[0], shown=entries, left_out=left_out, after=details[len(starts_ns)])
+    return FaultTimeline(before.details(), entries, left_out=len(groups) - len(entries), after=after.details())
 
 
-class _Group(NamedTuple):
+class _FaultGroup(NamedTuple):
     """The faults of an entry, and the time until which operations count for that entry.
 
     `step` is None for a timed fault, and for a fault whose step was interrupted.
@@ -223,11 +209,15 @@ class _Group(NamedTuple):
     until_ns: int
     step: RecordedStep | None = None
 
+    @property
+    def start_ns(self) -> int:
+        return self.faults[0].start_ns
 
-def _groups(recording: Recording) -> list[_Group]:
+
+def _groups(recording: Recording) -> list[_FaultGroup]:
     """Return a group for each finished step, and then a group for each fault that belongs to no finished step."""
     phases = Phases.of(recording)
-    groups = [_Group(step.faults, step.end.time, step) for step in recorded_steps(recording)]
+    groups = [_FaultGroup(step.faults, step.end.time, step) for step in recorded_steps(recording)]
     starts_ns = [fault.start_ns for fault in phases.faults]
     count_in_steps = sum(len(group.faults) for group in groups)
     for fault in phases.faults[count_in_steps:]:
@@ -235,36 +225,26 @@ def _groups(recording: Recording) -> list[_Group]:
         last_active_ns = max(fault.start_ns, fault.end_ns - 1)  # A fault may take no time.
         following = bisect_right(starts_ns, last_active_ns)
         until_ns = starts_ns[following] if following < len(starts_ns) else phases.end_ns + 1
-        groups.append(_Group([fault], until_ns))
+        groups.append(_FaultGroup([fault], until_ns))
     return groups
 
 
-def _summarize(recording: Recording, number: int, group: _Group, *, is_blamed: bool) -> FaultSummary:
-    """Return the entry for a group of faults, still without its details."""
-    faults, until_ns, step = group
-    start_ns = faults[0].start_ns
-    if step:
-        has_failed = not has_recovered(recording, step)
-        row = step_row(recording, step)
+def _has_failed_to_recover(recording: Recording, group: _FaultGroup) -> bool:
+    if group.step:
+        return not has_recovered(recording, group.step)
+    return any(group.start_ns <= event.since_ns < group.until_ns for event in events_of(recording, NotRecovered))
+
+
+def _cells(recording: Recording, group: _FaultGroup, not_tried: Container[str]) -> StepRow:
+    """Return what the table says of a group. `not_tried` has the names of the faults that tested nothing."""
+    if group.step:
+        cells = step_row(recording, group.step)
     else:
-        has_failed = any(start_ns <= event.since_ns < until_ns for event in events_of(recording, NotRecovered))
-        row = _timed_row(recording, faults[0], until_ns, gave_up=has_failed)
-    calls = calls_between(recording, start_ns, until_ns)
-    action = _action(recording, faults)
-    return FaultSummary(number, faults, row, action, calls, is_blamed, has_failed_to_recover=has_failed)
-
-
-def _facts_by_entry(run: StoredRun, starts_ns: Sequence[int]) -> defaultdict[int, list[Detail]]:
-    """Return the facts that the counts do not tell already, by the number of their entry."""
-    details: defaultdict[int, list[Detail]] = defaultdict(list)
-    for fact in facts_of(run):
-        if not fact.is_summed_up:
-            details[bisect_right(starts_ns, fact.time_ns)].append(Detail(fact.time_ns, fact.text))
-    for lines in details.values():
-        if len(lines) > MAX_DETAILS:
-            text = f"{len(lines) - MAX_DETAILS} more facts, which `chaosctl report --all` lists"
-            lines[MAX_DETAILS:] = [Detail(lines[MAX_DETAILS].time_ns, text)]
-    return details
+        gave_up = _has_failed_to_recover(recording, group)
+        cells = _timed_row(recording, group.faults[0], group.until_ns, gave_up=gave_up)
+    if all(fault.row.name in not_tried for fault in group.faults):
+        return cells._replace(recovery="not tried: no effect")
+    return cells
 
 
 def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_up: bool) -> StepRow:
@@ -289,6 +269,43 @@ def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
             clause += ", which affects nothing"
         clauses.append(clause)
     return "; meanwhile ".join(clauses)
+
+
+@dataclass
+class _Section:
+    """What happened from the start of one entry until the next."""
+
+    facts: list[Detail] = field(default_factory=list)
+    lost_writes_ns: list[int] = field(default_factory=list)
+    evidence: list[Detail] = field(default_factory=list)
+
+    def details(self) -> list[Detail]:
+        details = self.facts[:MAX_DETAILS]
+        if more := self.facts[MAX_DETAILS:]:
+            details.append(Detail(more[0].time_ns, f"{len(more)} more facts, which `chaosctl report --all` lists"))
+        if self.lost_writes_ns:
+            details.append(_lost_detail(self.lost_writes_ns))
+        return sorted([*details, *self.evidence], key=attrgetter("time_ns"))
+
+
+def _sections(run: StoredRun, groups: Sequence[_FaultGroup]) -> list[_Section]:
+    """Return a section for the time before the first group, one for each group, and one for the time after the run."""
+    starts_ns = [group.start_ns for group in groups]
+    end_ns = max(Phases.of(run.recording).end_ns, *(group.until_ns for group in groups), *starts_ns)
+    borders_ns = [*starts_ns, end_ns + 1]
+    sections = [_Section() for _ in range(len(borders_ns) + 1)]
+
+    def section_at(time_ns: int) -> _Section:
+        return sections[bisect_right(borders_ns, time_ns)]
+
+    for fact in facts_of(run):
+        if not fact.is_told_by_counts:
+            section_at(fact.time_ns).facts.append(Detail(fact.time_ns, fact.text))
+    for time_ns in _lost_times_ns(run):
+        section_at(time_ns).lost_writes_ns.append(time_ns)
+    for detail in _evidence(run):
+        section_at(detail.time_ns).evidence.append(detail)
+    return sections
 
 
 def _lost_times_ns(run: StoredRun) -> list[int]:

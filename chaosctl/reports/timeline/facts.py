@@ -8,11 +8,10 @@
     2.000 s  n2 restarts
 
 Each line is true on its own, and can be recomputed from the files of the run. No line says that one fact caused
-another. All text is printable, but not yet escaped for HTML or Markdown.
+another. `facts_of` makes the texts printable, but does not escape them for HTML or Markdown.
 """
 
-from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -32,7 +31,8 @@ from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.steps import NoteKind
 from chaosctl.reports.timeline.milestones import milestones_of
-from chaosctl.reports.timeline.outages import clients_text, listed_outages, share_text
+from chaosctl.reports.timeline.outage_words import clients_text, share_text
+from chaosctl.reports.timeline.outages import listed_outages
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.fault_text import describe_damage, describe_ineffective, fault_clause
 from chaosctl.reports.wording.formatting import join_nonempty, time_text
@@ -52,25 +52,18 @@ A shorter overlap only means that the news of the election was still on its way 
 """
 
 
-_ActiveStops = Counter[tuple[str, str]]
-"""How many faults now keep a node "down" or "paused", such as `{("down", "n1"): 2}` while two crashes overlap.
-
-The state is a fault's `stops_node_as`, which is "" if the fault leaves its targets running.
-"""
-
-
 class Fact(NamedTuple):
-    """Something that happened, and when. The other fields tell an outline how to draw it."""
+    """Something that happened, and when. `nodes` and `kind` tell an outline how to draw it."""
 
     time_ns: int
     text: str
     nodes: tuple[str, ...] = ()
     kind: NoteKind = "event"
-    is_detail: bool = False
-    """Whether the first screen may drop this fact. An outage is a detail, because the row "downtime" tells of it."""
-    event: str = ""
+    is_minor: bool = False
+    """Whether the first screen may drop this fact. An outage is minor, because the row "downtime" tells of it."""
+    event_name: str = ""
     """The name of the event that this fact reports. An outline drops the fact if a key step tells of that event."""
-    is_summed_up: bool = False
+    is_told_by_counts: bool = False
     """Whether the timeline in by_fault.py drops this fact, because its counts of operations tell the same."""
 
 
@@ -81,7 +74,7 @@ def facts_of(run: StoredRun) -> list[Fact]:
         return []
     facts = []
     if not milestones_of(recording) and not _fault_starts(recording):
-        facts.append(Fact(0, "no fault starts in this run", is_detail=True))
+        facts.append(Fact(0, "no fault starts in this run", is_minor=True))
     facts += [
         *facts_about_nodes(recording),
         *(Fact(change.time_ns, change.text) for change in failed_changes(recording)),
@@ -104,7 +97,8 @@ def facts_about_nodes(recording: Recording) -> Iterator[Fact]:
         members = ", ".join(change.members)
         yield Fact(change.time_ns, f"{change.node} is {verb}: the members are {members}", (change.node,))
     for each in milestones_of(recording):
-        yield Fact(each.time_ns, each.text, each.nodes, is_detail=bool(each.name), event=each.name)
+        is_choice_of_value = not each.name
+        yield Fact(each.time_ns, each.text, each.nodes, is_minor=not is_choice_of_value, event_name=each.name)
 
 
 def fact_rows(run: StoredRun, facts: list[Fact], limit: int = MAX_FACTS) -> list[tuple[str, str]]:
@@ -125,10 +119,10 @@ def _faults(recording: Recording) -> Iterator[Fact]:
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     first_hits_ns = _first_hits_ns(recording, {number for number, row in starts.items() if row.fault.message_limit()})
 
-    active: _ActiveStops = Counter()
+    active: dict[int, FaultRow] = {}  # By occurrence.
     for row in recording.faults:
         if row.phase == "applied":
-            active.update((row.fault.stops_node_as, node) for node in row.targets)
+            active[row.occurrence] = row
             if row.occurrence in ineffective:
                 yield Fact(row.time, describe_ineffective(row, recording.info.nodes))
             else:
@@ -138,16 +132,25 @@ def _faults(recording: Recording) -> Iterator[Fact]:
                 yield Fact(time_ns, text, _stopped_nodes(row), kind)
         elif row.phase == "healed" and row.occurrence in starts:
             start = starts[row.occurrence]
-            active.subtract((row.fault.stops_node_as, node) for node in start.targets)
+            active.pop(row.occurrence, None)
             if row.occurrence not in ineffective:
-                yield from _fault_end(recording, start, row, active)
+                yield from _fault_end(recording, start, row, _freed_nodes(start, still_active=active.values()))
 
 
 def _fault_starts(recording: Recording) -> list[FaultRow]:
     return [row for row in recording.faults if row.phase == "applied"]
 
 
-def _fault_end(recording: Recording, start: FaultRow, end: FaultRow, active: _ActiveStops) -> Iterator[Fact]:
+def _freed_nodes(ended: FaultRow, still_active: Iterable[FaultRow]) -> list[str]:
+    """Return the nodes that restart or resume when a fault ends, because no other fault keeps them down or paused."""
+    held: set[str] = set()
+    for other in still_active:
+        if other.fault.stops_node_as in (ended.fault.stops_node_as, "down"):
+            held.update(other.targets)
+    return [node for node in _stopped_nodes(ended) if node not in held]
+
+
+def _fault_end(recording: Recording, start: FaultRow, end: FaultRow, freed: list[str]) -> Iterator[Fact]:
     """Yield the end of a fault.
 
     A pause with `head_start` ends in two stages, and so gets two facts. Its nodes resume at `resume_ns`, but stay
@@ -158,19 +161,31 @@ def _fault_end(recording: Recording, start: FaultRow, end: FaultRow, active: _Ac
         return
     stays_isolated = start.resume_ns < end.time
     is_cut_short = end.is_cut_short and not stays_isolated  # If the nodes had resumed, their pause ended as planned.
-    text = _describe_end(start, active, is_cut_short=is_cut_short, is_complete=recording.complete)
+    text = _describe_end(start, freed, is_cut_short=is_cut_short, is_complete=recording.complete)
     yield Fact(min(end.time, start.resume_ns), text, _stopped_nodes(start), "recovery")
     if stays_isolated:
         yield Fact(end.time, f"the isolation of {name_nodes(start.targets)} ends")
 
 
+def _describe_end(start: FaultRow, freed: list[str], *, is_cut_short: bool, is_complete: bool) -> str:
+    """Return the words for the end of a fault, such as "n2 restarts".
+
+    `is_cut_short` means that chaosctl ended the fault because the run was over, and not because the file said so.
+    """
+    why = " (duration is over)" if is_complete else ""  # An interrupt ends the faults too.
+    fault = start.fault
+    if freed:
+        verb = "restart" if fault.stops_node_as == "down" else "resume"
+        if is_cut_short:
+            return f"chaosctl {verb}s {name_nodes(freed)}{why}"
+        verb_suffix = "s" if len(freed) == 1 else ""
+        return f"{name_nodes(freed)} {verb}{verb_suffix}"
+    subject = fault.noun_phrase(start.name)
+    return f"chaosctl {fault.end_verb} {subject}{why}" if is_cut_short else f"{subject} {fault.end_verb}"
+
+
 def _stopped_nodes(row: FaultRow) -> tuple[str, ...]:
     return tuple(row.targets) if row.fault.stops_node_as else ()
-
-
-def _overloads(recording: Recording) -> Iterator[Fact]:
-    for overload in overloads_of(recording):
-        yield Fact(overload.start_ns, f"{overload.node} is overloaded until {time_text(overload.end_ns)}")
 
 
 def roles_at(recording: Recording, time_ns: int) -> dict[str, str]:
@@ -208,23 +223,9 @@ def _first_hits_ns(recording: Recording, occurrences: set[int]) -> dict[int, int
     return {occurrence: sent_ns[number] for occurrence, number in message_ids.items() if number in sent_ns}
 
 
-def _describe_end(start: FaultRow, active: _ActiveStops, *, is_cut_short: bool, is_complete: bool) -> str:
-    """Return the words for the end of a fault, such as "n2 restarts".
-
-    `is_cut_short` means that chaosctl ended the fault because the run was over, and not because the file said so. We do
-    not say that a node restarts or resumes while another `active` fault still keeps it down or paused.
-    """
-    why = " (duration is over)" if is_complete else ""  # An interrupt ends the faults too.
-    fault = start.fault
-    freed = [node for node in start.targets if not active[fault.stops_node_as, node] and not active["down", node]]
-    if freed and fault.stops_node_as:
-        verb = "restart" if fault.stops_node_as == "down" else "resume"
-        if is_cut_short:
-            return f"chaosctl {verb}s {name_nodes(freed)}{why}"
-        verb_suffix = "s" if len(freed) == 1 else ""
-        return f"{name_nodes(freed)} {verb}{verb_suffix}"
-    subject = fault.noun_phrase(start.name)
-    return f"chaosctl {fault.end_verb} {subject}{why}" if is_cut_short else f"{subject} {fault.end_verb}"
+def _overloads(recording: Recording) -> Iterator[Fact]:
+    for overload in overloads_of(recording):
+        yield Fact(overload.start_ns, f"{overload.node} is overloaded until {time_text(overload.end_ns)}")
 
 
 def _exits(recording: Recording) -> Iterator[Fact]:
@@ -254,16 +255,16 @@ def _leaders(recording: Recording) -> Iterator[Fact]:
     for term in terms_of(recording):
         leader = name_nodes([term.node], {term.node: recording.info.region_of(term.node)})
         text = f"{leader} leads (term {term.term})" if term.term else f"{leader} leads"
-        # Every new leader is a detail, except the first leader after a fault. That leader is a detail too if a fact
+        # Every new leader is minor, except the first leader after a fault. That leader is minor too if a fact
         # about overlapping leaders begins at the same time, and so already tells of it.
-        is_detail = term != takeover or any(overlap.time_ns == term.start_ns for overlap in overlaps)
-        yield Fact(term.start_ns, text, (term.node,), "leads", is_detail)
+        is_minor = term != takeover or any(overlap.time_ns == term.start_ns for overlap in overlaps)
+        yield Fact(term.start_ns, text, (term.node,), "leads", is_minor)
         silent_ns = known_until_ns(recording, term)
         if silent_ns < term.end_ns:
             yield Fact(silent_ns, f"{term.node} no longer answers whether it leads")
         if (term.node, term.end_ns) in resignations:
             is_later = takeover is not None and term.end_ns > takeover.start_ns
-            yield Fact(term.end_ns, f"{term.node} steps down", (term.node,), "steps-down", is_detail=is_later)
+            yield Fact(term.end_ns, f"{term.node} steps down", (term.node,), "steps-down", is_minor=is_later)
     yield from overlaps
 
 
@@ -292,23 +293,22 @@ def facts_about_clients(recording: Recording) -> Iterator[Fact]:
     periods = degraded_periods(recording)
     for period in periods:
         text = f"{share_text(recording, period)} are served until {time_text(period.end_ns)}"
-        yield Fact(period.start_ns, text, is_detail=True, is_summed_up=True)
+        yield Fact(period.start_ns, text, is_minor=True, is_told_by_counts=True)
     answers = {(call.home, call.ended_ns) for call in workload_calls(recording) if call.is_answered}
     for outage, homes in listed_outages(recording):
         clients = clients_text(recording, outage.f, homes)
         at_least = "at least " if outage.is_open else ""
-        yield Fact(outage.start_ns, f"{clients} are not served for {at_least}{outage.seconds:.2f} s", is_detail=True)
+        yield Fact(outage.start_ns, f"{clients} are not served for {at_least}{outage.seconds:.2f} s", is_minor=True)
 
-        # We say "served again" only if the outage ends with an answer, which is what `latest_end_ns` marks. An open
-        # outage ends only because the load does.
-        is_over = outage.end_ns == outage.latest_end_ns and not outage.is_open
+        # `latest_end_ns` is the time of the next answer. An open outage ends only because the load does.
+        ends_with_answer = outage.end_ns == outage.latest_end_ns and not outage.is_open
         # If the outage hit only some clients, one of those clients must have got the answer that ends it. After a
         # partition, the first answer may go to a client from the other side.
         if homes:
-            is_over &= any((home, outage.end_ns) in answers for home in homes)
+            ends_with_answer &= any((home, outage.end_ns) in answers for home in homes)
         stays_degraded = any(period.start_ns == outage.end_ns for period in periods)
-        if is_over and not stays_degraded:
-            yield Fact(outage.end_ns, f"{clients} are served again", is_detail=True, is_summed_up=True)
+        if ends_with_answer and not stays_degraded:
+            yield Fact(outage.end_ns, f"{clients} are served again", is_minor=True, is_told_by_counts=True)
 
 
 def _network_loss(run: StoredRun) -> Iterator[Fact]:
@@ -333,9 +333,9 @@ def _lost_writes(run: StoredRun) -> Iterator[Fact]:
         count = f"at least {len(times_ns)}" if measured.is_lower_bound else str(len(times_ns))
         writes = "write that is" if len(times_ns) == 1 else "writes that are"
         text = f"clients make {count} {writes} later lost{_until(times_ns)}"
-        yield Fact(times_ns[0], text, is_detail=True, is_summed_up=True)
+        yield Fact(times_ns[0], text, is_minor=True, is_told_by_counts=True)
     for row in node_events(run.recording, "discarded"):
-        yield Fact(row.time, f"{row.node} discards writes and adopts the data of another node", event=row.event)
+        yield Fact(row.time, f"{row.node} discards writes and adopts the data of another node", event_name=row.event)
 
 
 def _until(times_ns: list[int]) -> str:

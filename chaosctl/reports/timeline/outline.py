@@ -33,7 +33,7 @@ class Importance(IntEnum):
     """How much the reader needs a line. A screen that is too short loses the highest numbers first."""
 
     ESSENTIAL = auto()
-    """A fact that is not marked as `is_detail`, such as a crash."""
+    """A fact that is not marked as `is_minor`, such as a crash."""
     FIRST_STEP = auto()
     """The first key step of its kind."""
     STEP = auto()
@@ -83,11 +83,11 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
     steps = list(whole.key_steps)
     details = set()
     for fact in all_facts:
-        if fact.event in told_events:
+        if fact.event_name in told_events:
             continue
         shown_nodes = tuple(sorted(names.intersection(fact.nodes)))
         steps.append(Note(time_ns=fact.time_ns, lifelines=shown_nodes, text=fact.text, kind=fact.kind))
-        if fact.is_detail:
+        if fact.is_minor:
             details.add((fact.time_ns, fact.text))
 
     diagram = replace(whole, lifelines=lifelines, steps=steps, wall=wall)

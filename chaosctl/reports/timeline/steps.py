@@ -23,7 +23,7 @@ from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.reports.timeline.outages import outage_text
+from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
@@ -78,7 +78,7 @@ def effect_text(recording: Recording, faults: Sequence[FaultPeriod], until_ns: i
     """Say what clients saw from the start of these faults until that time, and who took over."""
     calls = calls_between(recording, faults[0].start_ns, until_ns)
     results = results_text(calls) if recording.info.load.has_clients else ""
-    down = outage_text(recording, outages_of(recording).of_faults(faults))
+    down = outage_text(recording, outages_of(recording).counted_for_faults(faults))
     downtime = f"down {down}" if down else ""
     return join_nonempty("; ", downtime, results, _leaders_text(recording, faults[-1], until_ns))
 

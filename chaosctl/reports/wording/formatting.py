@@ -7,7 +7,8 @@
 A share is a fraction from 0 to 1. A measured share is always rounded down, so that 99.999 % never appears as 100 %.
 
 Some values are not exact. A time such as an outage may have `bounds`, which are the least and the most that it can have
-been. A value that `is_lower_bound` may in truth be any amount higher, and appears as ">= 2 s".
+been. A value that `is_lower_bound` may in truth be any amount higher, and appears as ">= 2 s". What a threshold
+allows is not called a bound here, but a *limit*.
 """
 
 import math
@@ -42,7 +43,7 @@ PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 MIN_WIDTH_S = 0.05
 """If the two bounds of a time are closer than this, we show them only if a threshold lies between them.
 
-`with_bounds` also treats a time below this as near 0.
+`with_uncertainty` also treats a time below this as near 0.
 """
 
 FEW_SAMPLES = 200
@@ -92,33 +93,51 @@ def format_rounded(value: float, unit: str) -> str:
 
 
 def format_measured(
-    measured: MeasuredValue | ThresholdResult | None, unit: str, *, at_least: str = ">=", precision_s: float = 0
+    measured: MeasuredValue | ThresholdResult | None,
+    unit: str,
+    *,
+    at_least: str = ">=",
+    threshold_precision_s: float = 0,
 ) -> str:
     """Format a value with no more digits than the run has measured: "0.14 s", "67 %", ">= 2 s", "under 0.16 s".
 
-    The value of a threshold is never rounded onto or across its limit. With a limit of 0.1 s, 0.1004 s appears as "more
-    than 0.1 s", because "0.100 s" would seem to meet the limit. Without a value, return "".
-
-    `precision_s` is the precision of a polled time. Only a threshold needs it, because a `MeasuredValue` has its own.
+    Without a value, return "". `threshold_precision_s` is the precision of a polled time, which a `ThresholdResult`
+    does not record.
     """
     if measured is None or measured.value is None:
         return ""
-    low, high = measured.bounds or (measured.value, 0)  # To `with_bounds`, 0 means no upper bound.
-    value = low if measured.is_lower_bound else measured.value
-    if isinstance(measured, MeasuredValue):
-        precision_s = measured.extra.get("precision_s", 0)
-    text = _measured_digits(value, measured, unit, precision_s)
+    value = measured.value
+    if measured.is_lower_bound and measured.bounds:
+        value, _high = measured.bounds
 
-    if isinstance(measured, ThresholdResult):
-        for limit in (measured.min, measured.max):
-            if limit is None or limit == value:
-                continue
-            if _measured_digits(limit, measured, unit, precision_s) == text:
-                relation = "more" if value > limit else "less"
-                return f"{relation} than {format_bound(limit, unit)}"
+    if isinstance(measured, MeasuredValue):
+        text = _measured_digits(value, measured, unit, measured.extra.get("precision_s", 0))
+    elif beside_limit := _beside_limit(value, measured, unit, threshold_precision_s):
+        return beside_limit
+    else:
+        text = _measured_digits(value, measured, unit, threshold_precision_s)
+
     if measured.is_lower_bound:
         return f"{at_least} {text}"
-    return with_bounds(text, value, high)
+    if not measured.bounds:
+        return text
+    _low, high = measured.bounds
+    return with_uncertainty(text, value, high)
+
+
+def _beside_limit(value: float, threshold: ThresholdResult, unit: str, precision_s: float) -> str:
+    """Return words for a value that would be rounded onto a limit of its threshold, and "" for any other value.
+
+    With a limit of 0.1 s, 0.1004 s appears as "more than 0.1 s", because "0.100 s" would seem to meet the limit.
+    """
+    rounded = _measured_digits(value, threshold, unit, precision_s)
+    for limit in (threshold.min, threshold.max):
+        if limit is None or limit == value:
+            continue
+        if _measured_digits(limit, threshold, unit, precision_s) == rounded:
+            relation = "more" if value > limit else "less"
+            return f"{relation} than {format_limit(limit, unit)}"
+    return ""
 
 
 def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, unit: str, precision_s: float) -> str:
@@ -135,10 +154,10 @@ def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, u
 def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:
     """Format the median of one variant in a comparison. `at_least` comes before a lower bound."""
     text = format_compared(value["median"], unit)
-    return f"{at_least} {text}" if value["at_least"] else with_bounds(text, value["median"], value["upper_bound"])
+    return f"{at_least} {text}" if value["at_least"] else with_uncertainty(text, value["median"], value["upper_bound"])
 
 
-def with_bounds(text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False) -> str:
+def with_uncertainty(text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False) -> str:
     """Return `text`, which is the formatted `value`, changed so that it claims no more than was measured.
 
     A lower bound gets the prefix ">=". A time near 0 whose upper bound is much higher becomes "under 0.16 s", because
@@ -156,7 +175,7 @@ def _is_unproven_near_zero(time_s: float, upper_bound_s: float) -> bool:
     return time_s < min(MIN_WIDTH_S, upper_bound_s / 2)
 
 
-def range_text(measured: MeasuredValue | ThresholdResult) -> str:
+def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
     """Return the bounds of a time as "0.20 to 0.90 s" if they could change a reader's mind, and otherwise "".
 
     That is so if a threshold lies between them, or if the truth may be half or twice of the value.
@@ -164,7 +183,7 @@ def range_text(measured: MeasuredValue | ThresholdResult) -> str:
     if not measured.bounds or measured.value is None or measured.is_lower_bound:
         return ""
     low, high = measured.bounds
-    if _is_unproven_near_zero(measured.value, high):  # `with_bounds` calls that "under 0.16 s".
+    if _is_unproven_near_zero(measured.value, high):  # `with_uncertainty` calls that "under 0.16 s".
         return ""
     matters = high - low > MIN_WIDTH_S and (low < measured.value / 2 or high > 2 * measured.value)
     if isinstance(measured, ThresholdResult):
@@ -191,24 +210,24 @@ def format_ratio(ratio: float) -> str:
     return f"{round(100 * (ratio - 1), 1):+zg} %"
 
 
-def format_bounds(minimum: float | None, maximum: float | None, unit: str, *, strict: bool = False) -> str:
+def format_limits(minimum: float | None, maximum: float | None, unit: str, *, strict: bool = False) -> str:
     """Return what a threshold asks for: "at least 95 %", "below 1 s", "exactly 0"."""
     if minimum is not None and minimum == maximum:
-        return f"exactly {format_bound(minimum, unit)}"
+        return f"exactly {format_limit(minimum, unit)}"
     above, below = ("above", "below") if strict else ("at least", "at most")
-    bounds = []
+    limits = []
     if minimum is not None:
-        bounds.append(f"{above} {format_bound(minimum, unit)}")
+        limits.append(f"{above} {format_limit(minimum, unit)}")
     if maximum is not None:
-        bounds.append(f"{below} {format_bound(maximum, unit)}")
-    return " and ".join(bounds)
+        limits.append(f"{below} {format_limit(maximum, unit)}")
+    return " and ".join(limits)
 
 
-def format_bound(bound: float, unit: str) -> str:
-    """Format a threshold's bound. Unlike `format_metric`, this does not round a share down."""
+def format_limit(limit: float, unit: str) -> str:
+    """Format a threshold's limit. Unlike `format_metric`, this does not round a share down."""
     if unit != "share":
-        return format_metric(bound, unit)
-    percent = float(f"{bound * 100:.10g}")  # Drops the rounding error of the multiplication.
+        return format_metric(limit, unit)
+    percent = float(f"{limit * 100:.10g}")  # Drops the rounding error of the multiplication.
     return f"{percent:g} %"
 
 

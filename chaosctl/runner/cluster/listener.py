@@ -24,6 +24,7 @@ from chaosctl.analysis.history.event_types.runner import (
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.schedule import Schedule
+from chaosctl.node.event import TERMINATED
 from chaosctl.node.file_points import FileStep
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
@@ -102,9 +103,10 @@ class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     nth: int = 0
     action: str = ""
     """What the point was armed to do. For "crash", the runner kills the node."""
-    armed: int = 0
-    """Which match of `wildcard` the fault waited for, such as 3 for the third. 0 if it named this point exactly."""
     wildcard: str = EVERY_POINT
+    """What the fault waited for, if `wildcard_nth` is set."""
+    wildcard_nth: int = msgspec.field(default=0, name="armed")
+    """Which match of `wildcard` this is, such as 3 for the third. 0 if the fault waited for `point` and `nth`."""
     unsynced: list[str] | None = None
     """The keys of the store that the crash loses."""
     file_calls: list[str] | None = None
@@ -159,7 +161,7 @@ class ActionReport(msgspec.Struct, tag_field="type", tag="action_ended"):
 
 
 class ConnectionReport(msgspec.Struct, tag_field="type", tag="connection", frozen=True):
-    """An adapter tells of connections that do not pass through chaosctl. See `ProcessGuard`."""
+    """An adapter tells of connections that do not pass through chaosctl. See `ConnectionGuard`."""
 
     effect: Literal["note", "gap", "stop"]
     """What this means for the run: "note" is only recorded, "gap" keeps a search from passing, "stop" ends the run."""
@@ -202,8 +204,8 @@ class NodeListener:
 
     def begin(self) -> None:
         """Subscribe to the message types that triggers wait for. The script must have begun."""
+        self._schedule.wanted_types.update(self._script.wanted_types)
         self.wanted_types = self._schedule.wanted_types  # Not a copy: a stepwise run adds faults later.
-        self.wanted_types |= self._script.wanted_types
 
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
         self._schedule.saw_message(process, dest, message_type)
@@ -243,7 +245,7 @@ class NodeListener:
             case ProblemReport():
                 self._journal.event(NodeProblem, node=node, why=report.what)
             case NotReadyReport():
-                self._members.by_name[node].not_ready_status = report.status
+                self._members.by_name[node].process.not_ready_status = report.status
             case StepReport(step=step):
                 self._members.by_name[node].finished_steps.add(step)
             case ActionReport():
@@ -261,8 +263,8 @@ class NodeListener:
     def _on_disk_effect(self, node: str, report: DelayedSyncReport | DiskErrorReport) -> None:
         member = self._members.by_name[node]
         # A delayed sync counts as an error only if the disk is so slow that `SystemControl` has marked it as failed.
-        if isinstance(report, DiskErrorReport) or member.disk_fault == "active":
-            member.has_had_disk_error = True
+        if isinstance(report, DiskErrorReport) or member.process.has_failed_disk:
+            member.process.has_had_disk_error = True
         self._schedule.saw_disk_effect(node)
 
     def _on_files(self, node: str, report: FileStepReport | ShortFileReport | UnseenWritesReport) -> None:
@@ -286,29 +288,26 @@ class NodeListener:
 
     def _on_event(self, node: str, report: EventReport, envelope: Envelope) -> None:
         event = self._record(node, report, envelope)
-        self._members.saw_event(event)
+        self._members.cluster.saw_event(event)
+        if event.event == TERMINATED:
+            self._members.saw_work_finished(node)
         self._schedule.saw_event(event.node, event.event)
         if self._script.waiting:  # Rarely true, and this is a hot path.
             self._script.saw_event(event)
 
     def _on_point(self, node: str, report: PointReport, envelope: Envelope) -> None:
-        point = report.point
-        nth = report.nth
         details = {"unsynced": report.unsynced, "file_calls": report.file_calls}
-        fields = {"point": point, "nth": nth} | {name: value for name, value in details.items() if value}
+        fields = {"point": report.point, "nth": report.nth} | {name: value for name, value in details.items() if value}
         self._record(node, EventReport(PointReached.event_name(), RUNNER, fields=fields), envelope)
         member = self._members.by_name[node]
-        member.points_seen[point] = nth
+        member.points_seen[report.point] = report.nth
 
-        is_wildcard_match = bool(report.armed)
-        if is_wildcard_match:
-            # The fault waited for the nth match of a wildcard, so the schedule knows it under that description. A node
-            # counts such points anew after a restart, so we disarm this one, or it would fire again.
-            point = report.wildcard
-            nth = report.armed
-            member.armed = [armed for armed in member.armed if (armed.name, armed.nth) != (point, nth)]
-
-        self._schedule.saw_point(node, point, nth)
+        if report.wildcard_nth:
+            # A node counts the matches of a wildcard anew after a restart, so this one would fire again.
+            member.disarm(report.wildcard, report.wildcard_nth)
+            self._schedule.saw_point(node, report.wildcard, report.wildcard_nth)
+        else:
+            self._schedule.saw_point(node, report.point, report.nth)
         if report.action == "crash":
             self._members.kill(node)
 

@@ -31,8 +31,8 @@ from chaosctl.runner.cluster.backends import BackendState, create_backends, serv
 from chaosctl.runner.cluster.cpu import CpuRouter
 from chaosctl.runner.cluster.launch import NodeProgram
 from chaosctl.runner.data_folders.small_disk import enter_mount_namespace
-from chaosctl.runner.health import MustServe
 from chaosctl.runner.recording.lateness import TimeLimit
+from chaosctl.runner.routes import MustServe
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.subjects.deployment import Deployment
 from chaosctl.runner.subjects.subject import Subject

@@ -9,18 +9,63 @@ position 250 is due when the rate, added up over time, has reached 250 arrivals.
 change of time, even while its rate changes (E. Çinlar, "Introduction to Stochastic Processes", 1975, chapter 4).
 """
 
-from collections.abc import Iterator, Sequence
-from itertools import accumulate, count, cycle
+from collections.abc import Callable, Iterator, Sequence
+from itertools import accumulate, count, cycle, dropwhile
 from math import sqrt
 from random import Random
 from typing import TypeVar
 
 from chaosctl.experiment.model import WorkloadTable
+from chaosctl.node.seeds import random_stream
+from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.workloads.client_pool import Client
 from chaosctl.support.units import NS_PER_S, to_ns
 
 ARRIVALS_PER_BLOCK = 4
 
 T = TypeVar("T")
+
+
+class OpenLoop:
+    """Calls `generate` for each operation of the load, with the time at which it was due, and with its client."""
+
+    def __init__(
+        self, settings: WorkloadTable, seed: int, clock: RunClock, generate: Callable[[int, Client], None]
+    ) -> None:
+        self.is_paused = False
+        """While it is set, the operations that are due are skipped."""
+        self._is_running = False
+        self._settings = settings
+        self._seed = seed
+        self._clock = clock
+        self._generate = generate
+
+    def start(self, rate: float, start_ns: int, regulars: list[Client], home_count: int) -> None:
+        self._is_running = True
+        times = arrival_times(self._settings, rate, random_stream(self._seed, "arrivals"))
+        times = dropwhile(lambda due_ns: due_ns < start_ns, times)
+        # Every node must get the same share of the load. So the same number of clients takes part for each node: with
+        # 7 clients and 3 nodes, only the first 6.
+        clients_per_home = len(regulars) // home_count
+        clients = regulars[: clients_per_home * home_count]
+        self._schedule_arrival(times, arrival_clients(self._settings, clients, random_stream(self._seed, "users")))
+
+    def stop(self) -> None:
+        self._is_running = False
+
+    def _schedule_arrival(self, times: Iterator[int], turns: Iterator[Client]) -> None:
+        """Set a timer for the next arrival. That timer sets the following one, until the load ends."""
+        due_ns = next(times, None)
+        if due_ns is None:
+            return
+
+        def arrive() -> None:
+            if self._is_running:
+                self._schedule_arrival(times, turns)
+                for _ in range(0 if self.is_paused else self._settings.burst):
+                    self._generate(due_ns, next(turns))
+
+        self._clock.call_at(due_ns, arrive)
 
 
 def arrival_times(settings: WorkloadTable, rate: float, random: Random) -> Iterator[int]:

@@ -8,8 +8,8 @@
 
 The columns take turns, so on real processes a busy machine affects them all alike. `fill_columns` runs the jobs, either
 in a pool that calls `simulate_job`, or as `prepare_process_runs` says. `columns.py` makes the columns from the
-command's options, `timers.py` gives them equal default timers, and `document.py` summarises their results. For a range
-of values, `range_search.py` chooses the columns instead.
+command's options, `loading.py` loads their experiments, `timers.py` gives them equal default timers, and `document.py`
+summarises their results. For a range of values, `range_search.py` chooses the columns instead.
 """
 
 from collections import deque
@@ -37,7 +37,8 @@ from chaosctl.search.compare.columns import variants_text
 from chaosctl.search.compare.over_time import Timeline
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
-from chaosctl.search.sweep import Sweep, SweepOptions, keep_worst
+from chaosctl.search.sweep import Sweep, SweepOptions
+from chaosctl.search.sweep.runner import keep_worst
 from chaosctl.support.errors import ChaosctlError, ExitCode, RunError, naming_errors, require_real_processes
 from chaosctl.support.text import safe_name
 
@@ -105,12 +106,12 @@ class Column:
         """The last of the `overrides`, if the column needs any to get the default timers of the slowest one."""
         self.experiment = experiment
         self.results: dict[int, ColumnResult] = {}
-        self.job_failures: dict[int, str] = {}
+        self.worker_crashes: dict[int, str] = {}
 
     @property
     def finished_count(self) -> int:
         """How many runs have ended."""
-        return len(self.results) + len(self.job_failures)
+        return len(self.results) + len(self.worker_crashes)
 
     @property
     def expected_failure(self) -> ExpectedFailure | None:
@@ -121,7 +122,7 @@ class Column:
     def as_sweep(self) -> Sweep:
         """Return the results as a sweep, which groups the failures and decides the exit code."""
         results: list[SeedResult] = [self.results[seed] for seed in sorted(self.results)]
-        return Sweep(self.experiment, SweepOptions(count=len(results)), results, self.job_failures)
+        return Sweep(self.experiment, SweepOptions(count=len(results)), results, self.worker_crashes)
 
 
 @dataclass
@@ -178,7 +179,7 @@ def fill_columns(comparison: Comparison, run_jobs: RunJobs, progress: Callable[[
             for job, result in finished_jobs:
                 column = comparison.columns[job.column_index]
                 if isinstance(result, JobFailure):
-                    column.job_failures[job.seed] = result.reason
+                    column.worker_crashes[job.seed] = result.reason
                 else:
                     column.results[job.seed] = result
                 progress(comparison)

@@ -183,7 +183,7 @@ def _summarize_column(column: Column, window_ns: int) -> ColumnSummary:
         "why": {
             verdict: {"seed": results[0].seed, "why": results[0].why} for verdict, results in results_by_verdict.items()
         },
-        "died": {str(seed): reason for seed, reason in column.job_failures.items()},
+        "died": {str(seed): reason for seed, reason in column.worker_crashes.items()},
         "runs": [result.folder for result in column.results.values() if result.folder],
     }
 

@@ -85,7 +85,7 @@ class RangeSearch:
         if isinstance(column, BadInput):
             return "rejected"
         verdicts = {result.verdict for result in column.results.values()}
-        if column.job_failures or RUN_ERROR_VERDICT in verdicts:
+        if column.worker_crashes or RUN_ERROR_VERDICT in verdicts:
             return "error"
         if "fail" in verdicts:
             return "fail"

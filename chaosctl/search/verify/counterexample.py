@@ -1,9 +1,6 @@
-"""Makes an ordinary run out of a violation: repeats it on live nodes, shortens it, and writes its folder.
+"""Chooses the best of the runs that violate a check on live nodes, shortens it, and writes it as an ordinary run."""
 
-The search finds a violation in its model of the nodes (`model.py`), as a path of numbered inputs. `steps_of` translates
-that path into `Step`s, such as "n2 receives this message", which unchanged, *live* nodes can take (`live.py`).
-"""
-
+import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
@@ -17,15 +14,16 @@ from chaosctl.analysis.history.files.folder import STEPS_FILE, write_json
 from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.analysis.verdict import decide
-from chaosctl.runner.cluster.router import decode_envelope
 from chaosctl.runner.recording.run_folder import RunFolder
 from chaosctl.runner.result import RunStatus
-from chaosctl.search.verify.exhaustive import Trace
-from chaosctl.search.verify.live import LiveRun, delivery_of
-from chaosctl.search.verify.model import FIRST_POINT, FIRST_TIMER, RESTART, SYNC, StateSpace, with_following
-from chaosctl.search.verify.observations import Judge
+from chaosctl.search.verify.judge import Judge
+from chaosctl.search.verify.live import LiveRun
 from chaosctl.search.verify.scope import BoundedSystem
+
+MAX_COUNTEREXAMPLES = 20
+"""How many counterexamples of each score we shorten. One is not enough, as each shrinks only to a local minimum."""
 
 MAX_STEPS_FOR_PAIRS = 30
 """Up to this length, shrinking also tries to leave out any two steps. That takes a quadratic number of runs."""
@@ -36,6 +34,7 @@ class JudgedRun(NamedTuple):
 
     seed: int
     steps: list[Step]
+    """As `LiveRun` has recorded them, so only a step with a slow sync has `syncs`."""
     violated: frozenset[str]
 
     @property
@@ -46,76 +45,53 @@ class JudgedRun(NamedTuple):
 
 def judged_run(scope: BoundedSystem, judge: Judge, seed: int, steps: Sequence[Step]) -> JudgedRun:
     run = LiveRun(scope, seed)
-    judgement = judge.judge(run.play(steps), has_messages=True)
-    return JudgedRun(seed, run.steps, judgement.violated)
+    verdicts = judge.judge(run.play(steps), has_messages=True)
+    return JudgedRun(seed, run.steps, verdicts.violated)
 
 
-def steps_of(model: StateSpace, path: Trace) -> list[Step]:
-    """Return the steps with which live nodes follow a path through the model.
+class BestCounterexample:
+    """Keeps the run that violates the most of the `expected` checks, and among equals the shortest."""
 
-    Most inputs of the model (see `model.Input`) become one step each. Two kinds are merged into the step before them: a
-    sync that finishes at once, and a point at which a crash cuts that step off. For example:
+    def __init__(self, expected: set[str], play: Callable[[int, list[Step]], JudgedRun]) -> None:
+        self.run: JudgedRun | None = None
+        self._expected = expected
+        self._play = play
+        self._offers_by_score: Counter[int] = Counter()
 
-        inputs of one transition     steps
-        (5, SYNC)                    message 5 arrives, with syncs=1
-        (5, FIRST_POINT, RESTART)    message 5 arrives, with `crash_at` its first point; then a "crash" restarts
-        (SYNC,)                      a "sync": the slow sync of an earlier step ends
+    @property
+    def violates_all_expected(self) -> bool:
+        return self.run is not None and self._expected <= self.run.violated
 
-    We also follow which messages are sent. The model gives equal messages one number, but a step must say which of the
-    copies arrives.
-    """
-    copies: Counter[Step] = Counter()
-    deliveries: defaultdict[int, list[Step]] = defaultdict(list)  # By message number, a step per copy.
-    arrivals: Counter[int] = Counter()
+    def wants(self, violated: frozenset[str]) -> bool:
+        """Return whether a run that violates these checks is worth repeating and shortening."""
+        score = self._score(violated)
+        best_score = self._score(self.run.violated) if self.run else 0
+        return score >= best_score and self._offers_by_score[score] < MAX_COUNTEREXAMPLES
 
-    def note_sent(messages: Sequence[int]) -> None:
-        for number in messages:
-            deliveries[number].append(delivery_of(decode_envelope(model.messages[number].line), copies))
+    def offer(self, found: JudgedRun, wanted_for: frozenset[str], deadline: float) -> None:
+        """Shorten a counterexample, at most until the deadline, and keep it if it is the best so far.
 
-    note_sent(range(len(model.scope.requests)))  # The clients' requests have the first numbers.
-    steps: list[Step] = []
-    for first_state, inputs in path:
-        state = first_state
-        passed: list[str] = []  # The points of the last step.
-        for position, (taken, following) in enumerate(with_following(inputs)):
-            if taken <= FIRST_POINT:  # A crash point, which we have handled with the input before it.
-                continue
-            syncs = 0
-            if taken >= 0:  # A message.
-                arrivals[taken] += 1
-                # Each arrival takes the next of the equal messages. Any further arrival duplicates the last copy.
-                nth_copy = min(arrivals[taken], len(deliveries[taken])) - 1
-                step = deliveries[taken][nth_copy]
-            elif taken == RESTART:
-                step = Step(state.node, "crash")
-                passed = []
-            elif taken == SYNC and position == 0:
-                step = Step(state.node, "sync")
-            elif taken == SYNC:  # A quick sync belongs to the step that began it.
-                step = steps.pop()
-                syncs = (step.syncs or 0) + 1
-            else:  # A timer. One function may wait for several, so `nth` says which.
-                *earlier, function = state.timers[: FIRST_TIMER - taken + 1]
-                step = Step(state.node, "timer", function, nth=earlier.count(function))
+        `wanted_for` is what `wants` was asked about. The live nodes may have violated other checks.
+        """
+        self._offers_by_score[self._score(wanted_for)] += 1
+        score = self._score(found.violated)
+        for run in _shrinking(found, self._play, lambda attempt: self._score(attempt.violated) >= score):
+            if self.run is None or self._best_first(run) < self._best_first(self.run):
+                self.run = run
+            if time.monotonic() > deadline:
+                return
 
-            reaction = state.reactions[taken]
-            state = reaction.after
-            if following <= FIRST_POINT:  # A crash cuts the reaction off at that point.
-                points = reaction.points[: FIRST_POINT - following + 1]
-                crash_point = points[-1]
-                passed += [point.name for point in points]
-                messages = reaction.messages[: crash_point.message_count]
-                crash_pass = passed.count(crash_point.name)
-                step = msgspec.structs.replace(step, crash_at=crash_point.name, crash_pass=crash_pass)
-            else:
-                passed += [point.name for point in reaction.points]
-                messages = reaction.messages
-            steps.append(msgspec.structs.replace(step, syncs=syncs))
-            note_sent(messages)
-    return steps[len(model.scope.nodes) :]  # A live run begins with nodes that have started.
+    def _score(self, violated: frozenset[str]) -> int:
+        """Return 0 without a violation, and otherwise 1 plus the number of expected checks that are violated."""
+        if not violated:
+            return 0
+        return 1 + len(self._expected & violated)
+
+    def _best_first(self, run: JudgedRun) -> tuple[int, tuple[int, int]]:
+        return -self._score(run.violated), run.size
 
 
-def shrinking(
+def _shrinking(
     run: JudgedRun, play: Callable[[int, list[Step]], JudgedRun], is_as_bad: Callable[[JudgedRun], bool]
 ) -> Iterator[JudgedRun]:
     """Shorten a counterexample, and yield the smallest run so far after each attempt, so that the caller can stop.
@@ -145,7 +121,18 @@ def shrinking(
     yield run
 
 
-def gap_in(scope: BoundedSystem, found: JudgedRun) -> Step | None:
+def _finer_changes(steps: list[Step]) -> Iterator[list[Step]]:
+    """Yield simpler runs: first with one slow sync or crash at a point undone, then with two steps removed."""
+    for number, step in enumerate(steps):
+        if step.syncs is not None or step.crash_at:
+            yield [*steps[:number], msgspec.structs.replace(step, syncs=None, crash_at=""), *steps[number + 1 :]]
+    if len(steps) <= MAX_STEPS_FOR_PAIRS:
+        for second in range(len(steps)):
+            for first in range(second):
+                yield steps[:first] + steps[first + 1 : second] + steps[second + 1 :]
+
+
+def first_skipped_delivery(scope: BoundedSystem, found: JudgedRun) -> Step | None:
     """Find the first message that an ordered link has skipped, and return the step that would have delivered it.
 
     A message was skipped if it never arrived, but a later message on its link did. Returns None if there is none.
@@ -160,6 +147,16 @@ def gap_in(scope: BoundedSystem, found: JudgedRun) -> Step | None:
         if message.position and not message.arrivals and message.position.number < last_number:
             return message.step
     return None
+
+
+def changes_by_step(scope: BoundedSystem, seed: int, steps: Sequence[Step]) -> list[str]:
+    """Return for each step of a counterexample what it does to the variables of its node, in words."""
+    words: defaultdict[int, list[str]] = defaultdict(list)  # By time, because each step has an instant of its own.
+    for row in LiveRun(scope, seed).play(steps).events:
+        change = change_in(row)
+        if change and (text := change_words(change)):
+            words[row.time].append(text)
+    return ["; then ".join(words[step.time_ns]) for step in steps]
 
 
 def write_run(scope: BoundedSystem, seed: int, steps: Sequence[Step], results: Path) -> tuple[Path, VerdictDocument]:
@@ -177,14 +174,3 @@ def write_run(scope: BoundedSystem, seed: int, steps: Sequence[Step], results: P
         verdict = decide.judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())
         folder.write_findings(RunMetrics(), verdict)
     return folder.path, verdict
-
-
-def _finer_changes(steps: list[Step]) -> Iterator[list[Step]]:
-    """Yield simpler runs: first with one slow sync or crash at a point undone, then with two steps removed."""
-    for number, step in enumerate(steps):
-        if step.syncs is not None or step.crash_at:
-            yield [*steps[:number], msgspec.structs.replace(step, syncs=None, crash_at=""), *steps[number + 1 :]]
-    if len(steps) <= MAX_STEPS_FOR_PAIRS:
-        for second in range(len(steps)):
-            for first in range(second):
-                yield steps[:first] + steps[first + 1 : second] + steps[second + 1 :]

@@ -1,7 +1,7 @@
 """Checks the pattern's invariants in every state of the system, without adding a state to the search.
 
 An invariant is a condition on the variables of all nodes, such as "no two nodes lead in the same term". This module
-builds on `exhaustive.py`, which explains moves, silent transitions, candidates and debts.
+builds on the silent transitions of `moves.py`, and on the candidates and debts of `states.py`.
 
 If each change of a variable were a visible move, the search would have to try all orders of those changes. But each
 state of the system is a state of the search, followed by silent transitions, which the search lists anyway. So for each
@@ -17,8 +17,7 @@ sync, and a run records the variables after each step. A view within a transitio
 meanwhile, so a choice has at most one passing view.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from functools import cache
 from itertools import product
 from typing import NamedTuple
@@ -26,37 +25,25 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.checks.invariants import holds
-from chaosctl.analysis.history.files.search_documents import Step
-from chaosctl.analysis.history.variables import Variables, change_in, change_words
-from chaosctl.search.verify.exhaustive import (
-    Candidate,
-    Cost,
-    Effect,
-    ExhaustiveSearch,
-    Memo,
-    State,
-    Trace,
-    Transition,
-    Work,
-    _fits,
-    _Links,
-)
-from chaosctl.search.verify.live import LiveRun
-from chaosctl.search.verify.model import passing_variables
-from chaosctl.search.verify.scope import BoundedSystem, Bounds
+from chaosctl.analysis.history.variables import Variables
+from chaosctl.search.verify.cost import Cost, fit_together, fits
+from chaosctl.search.verify.model import StateSpace
+from chaosctl.search.verify.moves import Edge, MoveFinder, NodePaths, Situation, trace_of
+from chaosctl.search.verify.states import Candidate, State
+from chaosctl.search.verify.transitions import Trace, TransitionTable, passing_variables
+from chaosctl.search.verify.work import Work
 
 CHOICES_PER_TURN = 300
-
-WHAT_INVARIANTS_MISS = (
-    "Invariants saw no node that was down or starting. While a node was in the middle of a handler, the others moved "
-    "only if it waited for a message, a timer or a slow sync."
-)
 
 View = tuple[bytes, Cost]
 """The variables of a node as JSON, and the debt with which it gets there."""
 
 Choice = tuple[View, ...]
 """A view of each node that has variables."""
+
+
+BreakingChoices = dict[frozenset[str], Choice]
+"""For each set of invariants that can break together, the first choice that breaks them."""
 
 
 class _Views(NamedTuple):
@@ -66,76 +53,90 @@ class _Views(NamedTuple):
     passing: frozenset[View]
 
 
-class SearchWithInvariants(ExhaustiveSearch):
-    """An `ExhaustiveSearch` that also checks invariants, and adds their names to `passed` and `violated`."""
+class InvariantChecker:
+    """The search calls `note_views` for each node that it explores, and then asks what is `broken_in` the state."""
 
-    def __init__(self, memo: Memo, operations: int, bounds: Bounds) -> None:
-        super().__init__(memo, operations, bounds)
-        scope = memo.model.scope
+    def __init__(self, model: StateSpace, transitions: TransitionTable, finder: MoveFinder) -> None:
+        scope = model.scope
+        self.evaluated: set[str] = set()
+        """The invariants that have seen at least one choice."""
+        self._model = model
+        self._transitions = transitions
+        self._finder = finder
         self._invariants = scope.pattern.invariants_by_name
+        self._nodes = scope.nodes
         self._nodes_with_variables = [scope.nodes.index(node) for node in scope.info.vocabulary.nodes_with_variables]
-        self._views: dict[object, _Views] = {}  # By the `_situation` of a node. `_explore_node` fills this in.
-        # Caches `_find`, by its arguments.
-        self._findings: dict[tuple[tuple[_Views, ...], Cost], dict[frozenset[str], Choice]] = {}
+        self._views: dict[Situation, _Views] = {}
+        self._by_views_and_budget: dict[tuple[tuple[_Views, ...], Cost], BreakingChoices] = {}
         self._broken_by = cache(self._evaluate)
         self._decode = cache(lambda variables: Variables(msgspec.json.decode(variables)))
         self._passing_variables = cache(passing_variables)
 
-    def run(self, on_violation: Callable[[frozenset[str], Work[Trace]], Work[None]]) -> Work[bool]:
-        self._on_violation = on_violation
-        return super().run(on_violation)
+    def note_views(self, state: State, node: int, paths: NodePaths) -> Work[None]:
+        """Collect the views along a node's paths. They hold for every state in which it is in the same situation."""
+        if node in self._nodes_with_variables:
+            resting = frozenset(_resting_views(paths))
+            passing = yield from self._passing_views(state, node, paths)
+            self._views[self._finder.situation(state, node)] = _Views(resting, frozenset(passing) - resting)
 
-    def _successors(self, state: State) -> Work[list[State]]:
-        """Return the successors as the base class does, and report the invariants that can break in this state."""
-        successors = yield from super()._successors(state)
-        situations = [self._situation(state, node) for node in self._nodes_with_variables]
-        # We need the views of every node. They are missing only if reduction 3 has skipped a node. We then lose
+    def broken_in(self, state: State) -> Work[BreakingChoices]:
+        situations = [self._finder.situation(state, node) for node in self._nodes_with_variables]
+        # The search leaves a node unexplored only for a move that changes no node, such as a refusal. We then lose
         # nothing, because the next state has all the views of this state.
-        if all(situation in self._views for situation in situations):
-            key = tuple(self._views[situation] for situation in situations), state.budget
-            if key not in self._findings:
-                self._findings[key] = yield from self._find(*key)
-            for broken, choice in self._findings[key].items():
-                self.violated |= broken
-                violated = broken | (yield from self._violated_in(state))
-                yield from self._on_violation(violated, self._path_to_choice(state, choice))
-        return successors
+        if not all(situation in self._views for situation in situations):
+            return {}
+        views = tuple(self._views[situation] for situation in situations)
+        key = views, state.budget
+        if key not in self._by_views_and_budget:
+            self._by_views_and_budget[key] = yield from self._try_choices(views, state.budget)
+        return self._by_views_and_budget[key]
 
-    def _explore_node(self, state: State, node: int) -> Work[tuple[_Links, dict[Effect, _Links]]]:
-        """Explore a node as the base class does, and also store its views for `_successors`."""
-        silent, ends_by_effect = yield from super()._explore_node(state, node)
-        if node in self._nodes_with_variables and (situation := self._situation(state, node)) not in self._views:
-            resting = frozenset(_resting_views(silent))
-            passing = yield from self._passing_views(state, node, silent)
-            self._views[situation] = _Views(resting, frozenset(passing) - resting)
-        return silent, ends_by_effect
+    def way_to(self, state: State, choice: Choice) -> Work[tuple[State, Trace]]:
+        """Return the state with only the candidates that lead to the views of `choice`, and the way from there.
 
-    def _passing_views(self, state: State, node: int, silent: _Links) -> Work[dict[View, tuple[Candidate, Transition]]]:
-        """Return the passing views of a node's next transitions, each with a candidate and transition that show it."""
+        Each node takes the silent transitions to its view. If one view is passing, the transition that shows it comes
+        at the very end.
+        """
+        candidates = list(state.candidates)
+        silent_ways: Trace = []
+        ending: Trace = []
+        for node, view in zip(self._nodes_with_variables, choice, strict=True):
+            paths = yield from self._finder.explore(state, node)
+            last_silent = _resting_views(paths).get(view)
+            if last_silent is None:
+                edges = yield from self._passing_views(state, node, paths)
+                last_silent, _ = edges[view]
+                ending += trace_of(edges[view])
+            first, silent_way = paths.silent_way_to(last_silent)
+            silent_ways = silent_way + silent_ways
+            candidates[node] = frozenset({first})
+        return state._replace(candidates=tuple(candidates)), silent_ways + ending
+
+    def _passing_views(self, state: State, node: int, paths: NodePaths) -> Work[dict[View, Edge]]:
+        """Return the passing views of a node's next transitions, each with an edge that shows it."""
         inbox = state.sent & self._model.inboxes[self._nodes[node]]
         unsent = ~state.sent
-        views: dict[View, tuple[Candidate, Transition]] = {}
-        for candidate in silent:
-            before, _, debt = candidate
-            for transition in (yield from self._memo.transitions(before, inbox, state.budget - debt)):
+        views: dict[View, Edge] = {}
+        for candidate in paths.silent:
+            before, _received, debt = candidate
+            for transition in (yield from self._transitions.from_state(before, inbox, state.budget - debt)):
                 values = self._passing_variables(before, transition.inputs)
                 if not values or transition.message & unsent:
                     continue
-                end, _ = self._take(candidate, transition)
+                end, _ = self._finder.take(candidate, transition)
                 if end is None:
                     continue
                 _, _, end_debt = end
-                if _fits(end_debt, state.budget):
+                if fits(end_debt, state.budget):
                     for variables in values:
                         views.setdefault((variables, end_debt), (candidate, transition))
         return views
 
-    def _find(self, views: tuple[_Views, ...], budget: Cost) -> Work[dict[frozenset[str], Choice]]:
-        """Return each set of invariants that these views can break together, with the first choice that does."""
-        first_choices: dict[frozenset[str], Choice] = {}
+    def _try_choices(self, views: tuple[_Views, ...], budget: Cost) -> Work[BreakingChoices]:
+        first_choices: BreakingChoices = {}
         for number, choice in enumerate(_choices(views), 1):
             values, debts = zip(*choice, strict=True)
-            if _fit_together(debts, budget) and (broken := self._broken_by(values)):
+            if fit_together(debts, budget) and (broken := self._broken_by(values)):
                 first_choices.setdefault(broken, choice)
             if number % CHOICES_PER_TURN == 0:
                 yield
@@ -146,50 +147,15 @@ class SearchWithInvariants(ExhaustiveSearch):
         nodes = {
             self._nodes[node]: self._decode(each) for node, each in zip(self._nodes_with_variables, values, strict=True)
         }
-        self.passed.update(self._invariants)
+        self.evaluated.update(self._invariants)
         return frozenset(name for name, invariant in self._invariants.items() if not holds(invariant, nodes))
 
-    def _path_to_choice(self, last: State, choice: Choice) -> Work[Trace]:
-        """Return a run in which the nodes reach the views of `choice`.
 
-        The run begins with the path to `last`. Each node then takes the silent transitions to its view. If one view is
-        passing, the transition that shows it comes at the very end.
-        """
-        candidates = list(last.candidates)
-        backwards: Trace = []
-        ending: Trace = []
-        for node, view in zip(self._nodes_with_variables, choice, strict=True):
-            silent, _ = yield from self._explore_node(last, node)
-            candidate = _resting_views(silent).get(view)
-            if candidate is None:
-                passing = yield from self._passing_views(last, node, silent)
-                candidate, transition = passing[view]
-                node_state, _, _ = candidate
-                ending.append((node_state, transition.inputs))
-            while link := silent[candidate]:
-                candidate, transition = link
-                node_state, _, _ = candidate
-                backwards.append((node_state, transition.inputs))
-            candidates[node] = frozenset({candidate})
-        path = yield from self._path_to(last._replace(candidates=tuple(candidates)))
-        return path + backwards[::-1] + ending
-
-
-def changes_by_step(scope: BoundedSystem, seed: int, steps: Sequence[Step]) -> list[str]:
-    """Return for each step of a counterexample what it does to the variables of its node, in words."""
-    words: defaultdict[int, list[str]] = defaultdict(list)  # By time, because each step has an instant of its own.
-    for row in LiveRun(scope, seed).play(steps).events:
-        change = change_in(row)
-        if change and (text := change_words(change)):
-            words[row.time].append(text)
-    return ["; then ".join(words[step.time_ns]) for step in steps]
-
-
-def _resting_views(silent: _Links) -> dict[View, Candidate]:
+def _resting_views(paths: NodePaths) -> dict[View, Candidate]:
     """Return for each resting view the candidate that reaches it soonest. A node that is starting has no view."""
     views = {}
-    for candidate in reversed(silent):  # A nearer one replaces a farther one.
-        node_state, _, debt = candidate
+    for candidate in reversed(paths.silent):  # A nearer one replaces a farther one.
+        node_state, _received, debt = candidate
         if node_state.variables:
             views[node_state.variables, debt] = candidate
     return views
@@ -201,11 +167,3 @@ def _choices(views: tuple[_Views, ...]) -> Iterator[Choice]:
     yield from product(*resting)
     for node, each in enumerate(views):
         yield from product(*resting[:node], sorted(each.passing), *resting[node + 1 :])
-
-
-def _fit_together(debts: tuple[Cost, ...], budget: Cost) -> bool:
-    for debt in debts:  # One at a time, because a sum could overflow into the next byte.
-        if not _fits(debt, budget):
-            return False
-        budget -= debt
-    return True

@@ -4,7 +4,8 @@ Nothing is hashed, cached or left out here. So a violation counts only once it h
 mistake of the model cannot blame a correct protocol.
 
 A `Step` is one input of one node: a message arrives, a timer fires, a slow sync ends, or the node crashes and restarts.
-A step with `crash_at` is *cut off*: the node crashes at that point of its code, and the next step restarts it.
+A step with `crash_at` is *cut off*: the node crashes at that point of its code, and stays down. The next step is
+then a "crash" of that node, which only has to restart it.
 """
 
 import re
@@ -37,7 +38,7 @@ class SentMessage:
     step: Step
     """The step that delivers it."""
     line: bytes
-    id: int = 0
+    id: int | None
     """Its ID in the message log. A client's request gets it when it first arrives."""
     position: Position | None = None
     arrivals: int = 0
@@ -60,7 +61,7 @@ class LiveRun:
 
     def __enter__(self) -> Self:
         for request in self.scope.requests.values():
-            self._offer(decode_envelope(request.line), request.line, message_id=0)
+            self._offer(decode_envelope(request.line), request.line, message_id=None)
         for machine in self.machines.values():
             machine.restart()
             self._finish_syncs(machine, limit=None)
@@ -75,67 +76,22 @@ class LiveRun:
         with self:
             for step in steps:
                 self.take(step)
-            self._restart_after_cut()
+            self._restart_cut_off_node()
         return self.log.finish()
 
     def take(self, step: Step) -> None:
         """Take a step. If that exact step is impossible now, take the most similar step, or else do nothing.
 
         This keeps a list of steps usable when shrinking has left some out, or when the messages carry other times.
-
-        Before we fire a timer, we fire all timers of its node that are surely due before it.
         """
+        is_awaited_restart = step.kind == "crash" and step.node == self._cut_off_node
+        if not is_awaited_restart:
+            self._restart_cut_off_node()
         machine = self.machines[step.node]
-        # A node that was cut off restarts before anything else happens, unless this "crash" step is that restart.
-        restarts_last_node = step.kind == "crash" and self.steps and self.steps[-1].node == step.node
-        if not restarts_last_node:
-            self._restart_after_cut()
-        if step.kind != "timer":
-            self._take(machine, step)
-            return
-
-        timers = machine.timers_in(step.name)
-        if not timers:
-            return
-        nth = min(step.nth, len(timers) - 1)
-        for timer in machine.timers_up_to(timers[nth]):
-            timer_step = machine.step_of(timer)
-            if timer_step is None:  # An earlier timer has stopped it.
-                continue
-            if timer in timers:  # Keep the slow sync or the crash that the step asks for.
-                timer_step = msgspec.structs.replace(step, nth=timer_step.nth)
-            self._take(machine, timer_step)
-
-    def _restart_after_cut(self) -> None:
-        """Restart the node if the last step crashed it at a point. The list of steps may lack that restart."""
-        if self.steps and self.steps[-1].crash_at:
-            node = self.steps[-1].node
-            self._take(self.machines[node], Step(node, "crash"))
-
-    def _take(self, machine: "_LiveMachine", step: Step) -> None:
-        """Apply a step, and add what really happened to `steps`.
-
-        A step may ask for a slow sync or for a crash at a point, but the node may never reach that sync or point. The
-        step is then recorded without it. A slow sync from an earlier step goes on during a message or a timer.
-        """
-        is_in_slow_sync = machine.is_syncing and step.kind in ("message", "timer")
-        # To *arm* a point tells the node to crash there. A node that is down reaches no point, unless this step
-        # restarts it. A restart makes a new node, so `_apply` arms that one.
-        is_armed = bool(step.crash_at) and (step.kind == "crash" or not machine.has_failed)
-        if is_armed and step.kind != "crash":
-            machine.node.incarnation.points.arm(_crash_point(step, machine.node.passes))
-        taken = self._apply(machine, step)
-        if taken is not None:
-            if not is_in_slow_sync:
-                self._finish_syncs(machine, step.syncs)
-            has_left_a_sync = machine.is_syncing and not is_in_slow_sync
-            syncs = step.syncs if has_left_a_sync else None
-            taken = msgspec.structs.replace(taken, syncs=syncs, crash_at="", crash_pass=0, time_ns=self.log.now_ns)
-            if is_armed and machine.is_cut_off:
-                taken = msgspec.structs.replace(taken, crash_at=step.crash_at, crash_pass=step.crash_pass)
-            self.steps.append(taken)
-        if is_armed:
-            machine.node.incarnation.points.disarm()
+        if step.kind == "timer":
+            self._fire_timers(machine, step)
+        else:
+            self._take_and_record(machine, step)
 
     def may_arrive(self, message: SentMessage) -> bool:
         """Return whether the order of its link lets a message arrive now."""
@@ -147,20 +103,74 @@ class LiveRun:
         is_for_client = envelope.dest in self.scope.requests
         # An answer reaches its client at once. Like a report to the runner, it may then be an observation.
         if is_for_client:
-            self._record_sent(envelope)
-            self._record_arrival(self.log.message_count)
+            message_id, _ = self._record_sent(envelope)
+            self._record_arrival(message_id)
         if envelope.dest not in self.machines:
             if observation := observation_in(envelope, self.scope):
                 self.log.add(node, observation, envelope.cause, envelope.timer)
             return None
-        line = self._record_sent(envelope)
+        message_id, line = self._record_sent(envelope)
         if envelope.dest == node:
-            self._record_arrival(self.log.message_count)
+            self._record_arrival(message_id)
             return line
-        self._offer(envelope, line, self.log.message_count)
+        self._offer(envelope, line, message_id)
         return None
 
-    def _apply(self, machine: "_LiveMachine", step: Step) -> Step | None:
+    @property
+    def _cut_off_node(self) -> str | None:
+        """The node that the last step has crashed at a point, and that must restart before anything else happens."""
+        if self.steps and self.steps[-1].crash_at:
+            return self.steps[-1].node
+        return None
+
+    def _restart_cut_off_node(self) -> None:
+        if node := self._cut_off_node:
+            restart = Step(node, "crash")
+            self._take_and_record(self.machines[node], restart)
+
+    def _fire_timers(self, machine: "_LiveMachine", step: Step) -> None:
+        """Fire the timer of a step, after all timers of its node that are surely due before it."""
+        timers = machine.timers_in(step.name)
+        if not timers:
+            return
+        nth = min(step.nth, len(timers) - 1)
+        for timer in machine.timers_up_to(timers[nth]):
+            timer_step = machine.step_of(timer)
+            if timer_step is None:  # An earlier timer has stopped it.
+                continue
+            if timer in timers:  # Keep the slow sync or the crash that the step asks for.
+                timer_step = msgspec.structs.replace(step, nth=timer_step.nth)
+            self._take_and_record(machine, timer_step)
+
+    def _take_and_record(self, machine: "_LiveMachine", step: Step) -> None:
+        """Take a single step, and add what really happened to `steps`.
+
+        A step may ask for a slow sync or for a crash at a point, but the node may never reach that sync or point. The
+        step is then recorded without it.
+        """
+        is_armed = machine.arm_for(step)
+        taken = self._give_input_and_sync(machine, step)
+        if taken is not None:
+            if is_armed and machine.is_cut_off:
+                taken = msgspec.structs.replace(taken, crash_at=step.crash_at, crash_pass=step.crash_pass)
+            self.steps.append(taken)
+        if is_armed:
+            machine.node.incarnation.points.disarm()
+
+    def _give_input_and_sync(self, machine: "_LiveMachine", step: Step) -> Step | None:
+        """Return the step taken, with its time and any slow sync but without a crash, or None if it was impossible."""
+        earlier_sync_goes_on = machine.is_syncing and step.kind in ("message", "timer")
+        taken = self._give_input(machine, step)
+        if taken is None:
+            return None
+        syncs = None
+        if not earlier_sync_goes_on:
+            self._finish_syncs(machine, limit=step.syncs)
+            if machine.is_syncing:
+                syncs = step.syncs
+        return msgspec.structs.replace(taken, syncs=syncs, crash_at="", crash_pass=0, time_ns=self.log.now_ns)
+
+    def _give_input(self, machine: "_LiveMachine", step: Step) -> Step | None:
         """Give the node its input and advance the clock. Return the step taken, or None if it was impossible."""
         if step.kind == "message":
             return self._deliver(machine, step)
@@ -196,11 +206,10 @@ class LiveRun:
         if message.arrivals and not self.scope.may_duplicate(step.sender):
             return None
         machine.order.note_arrival(message.position)
-        if not message.id:  # A client's request arrives for the first time, so its operation begins now.
+        if message.id is None:  # A client's request arrives for the first time, so its operation begins now.
             self.log.now_ns += STEP_NS
             self.log.add(step.node, NodeObservation("request", step.sender))
-            message.line = self._record_sent(decode_envelope(message.line))
-            message.id = self.log.message_count
+            message.id, message.line = self._record_sent(decode_envelope(message.line))
         self.log.now_ns += STEP_NS
         message.arrivals += 1
         self._record_arrival(message.id)
@@ -215,7 +224,7 @@ class LiveRun:
             check_sync_count(machine.name, count)
             machine.finish_sync()
 
-    def _offer(self, envelope: Envelope, line: bytes, message_id: int) -> None:
+    def _offer(self, envelope: Envelope, line: bytes, message_id: int | None) -> None:
         """Make a message available for delivery, unless it is between nodes and `verify.lost` names its type."""
         step = delivery_of(envelope, self._copies)
         if step.name not in self.scope.table.lost or step.sender in self.scope.requests:
@@ -224,14 +233,15 @@ class LiveRun:
             self.messages.append(SentMessage(step, line, message_id, position))
             self._by_link_and_type[step.sender, step.node, step.name].append(self.messages[-1])
 
-    def _record_sent(self, envelope: Envelope) -> bytes:
-        """Log a message under the next ID, and return its line with that ID."""
+    def _record_sent(self, envelope: Envelope) -> tuple[int, bytes]:
+        """Log a message under the next ID, and return that ID and the line that carries it."""
         log = self.log
         log.message_count += 1
         log.recorder.message(
             sent_row(log.now_ns, log.message_count, envelope.src, envelope, decode_header(envelope.body))
         )
-        return msgspec.json.encode({"src": envelope.src, "body": envelope.body, "id": log.message_count})
+        line = msgspec.json.encode({"src": envelope.src, "body": envelope.body, "id": log.message_count})
+        return log.message_count, line
 
     def _record_arrival(self, message_id: int) -> None:
         self.log.recorder.message(MessageRow(time=self.log.now_ns, id=message_id, status="delivered"))
@@ -255,6 +265,17 @@ class _LiveMachine(Machine):
         super().__init__(run.scope, name, msgspec.structs.replace(run.scope.settings, seed=run.seed, events=True))
         self._run = run
         self._started_ns: dict[Timer, int] = {}
+
+    def arm_for(self, step: Step) -> bool:
+        """Tell the node to crash at the point that a step names, and return whether it may."""
+        if not step.crash_at:
+            return False
+        if step.kind == "crash":  # This step makes a new node, which gets the point when it starts.
+            return True
+        if self.has_failed:
+            return False
+        self.node.incarnation.points.arm(_crash_point(step, self.node.passes))
+        return True
 
     def timers_in(self, function: str) -> list[Timer]:
         return [timer for waiting, timer in self.timers() if waiting == function]

@@ -1,8 +1,8 @@
 """Hosts one real `Node` that moves only when the search gives it an input: a message, a timer, a sync or a crash.
 
 A node reaches its clock, disk and output only through its host. On this host, nothing happens by itself: a sleep lasts
-until the search calls `fire`, and a sync until it calls `finish_sync`. So the search can choose their order. `model.py`
-and `live.py` each have a subclass.
+until the search calls `fire`, and a sync until it calls `finish_sync`. So the search can choose their order.
+`model_machine.py` and `live.py` each have a subclass.
 """
 
 from collections.abc import Callable, Mapping

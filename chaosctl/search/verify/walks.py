@@ -1,7 +1,7 @@
 """Runs with random steps on live nodes (`live.py`), as a spot check of what the exhaustive search leaves out.
 
 The model of the exhaustive search gives each random draw a fixed value, and has no message log, which some checks read.
-Usually the random simulations of `seeds.py` make up for that, but in two cases they cannot. If the file names bounds,
+Usually the random simulations of `swarm.py` make up for that, but in two cases they cannot. If the file names bounds,
 the simulations would exceed them. And if it has a script, they draw no new faults, so they try few orders of its
 events.
 """

@@ -3,6 +3,7 @@
 Start with `adapter.py`, its main loop. The runner tells it what to run through `instructions.py`.
 
     service_programs.py   starts the programs, and guard.py keeps them from servers outside the experiment
+    call_dispatcher.py    passes their system calls to that guard, and to the faults of disks and clocks
     file_damage.py        truncates, flips a bit in, or removes one of their files after a crash
     file_watcher.py       sees each step that they take in their files, and stops them at a crash point
     driver.py             calls a `System` for each operation, on the threads of workers.py

@@ -14,8 +14,8 @@ import msgspec
 
 from chaosctl.experiment.placeholders import PID
 from chaosctl.node.messages import Act
+from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.adapter.driver import Instructions, SystemDriver
-from chaosctl.services.adapter.guard import ProcessGuard
 from chaosctl.services.adapter.service_programs import ServicePrograms, folder_and_variables
 from chaosctl.services.servers.system import Indeterminate, Refused
 from chaosctl.support.masking import expand, mask, mask_bytes
@@ -37,7 +37,7 @@ class Actions(msgspec.Struct, frozen=True):
     instructions: Instructions
     driver: SystemDriver
     programs: ServicePrograms
-    guard: ProcessGuard
+    dispatcher: CallDispatcher
 
     def attempt(self, act: Act) -> str:
         """Do an action, and return its error without secrets, or "" if it has succeeded."""
@@ -58,7 +58,7 @@ class Actions(msgspec.Struct, frozen=True):
         """
         folder, variables = folder_and_variables(self.driver.system)
         try:
-            process = self.guard.run(
+            process = self.dispatcher.run(
                 lambda: subprocess.Popen(
                     command,
                     stdin=subprocess.DEVNULL,

@@ -37,10 +37,11 @@ from chaosctl.node.file_points import STOP
 from chaosctl.node.host import ArmedPoint, FileDamage, read_settings
 from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
 from chaosctl.services.adapter.actions import Actions
+from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.adapter.driver import Instructions, NotReady, SystemDriver
 from chaosctl.services.adapter.file_damage import damage_file, data_files
 from chaosctl.services.adapter.file_watcher import FileWatcher
-from chaosctl.services.adapter.guard import GuardNotice, ProcessGuard
+from chaosctl.services.adapter.guard import ConnectionGuard, GuardNotice
 from chaosctl.services.adapter.service_programs import ServicePrograms, abort_run, exit_adapter
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.adapter.workers import PinningUnderLoad, ThreadPool
@@ -91,8 +92,8 @@ def main() -> None:
 def _run_node(instructions: Instructions) -> NoReturn:
     """Start the service, and serve the runner until either of them exits.
 
-    We first set up the guard, through which faults of disks, files and clocks reach the service's system calls. We then
-    start the programs under that guard, run their setup, and wait until they are ready. Only then do we answer `init`.
+    We first set up the filter through which faults of disks, files and clocks reach the service's system calls. We then
+    start the programs under that filter, run their setup, and wait until they are ready. Only then do we answer `init`.
     """
     data_folder = Path.cwd()
     settings = read_settings(os.environ)
@@ -110,11 +111,12 @@ def _run_node(instructions: Instructions) -> NoReturn:
     # Only a run that crashes the node at a file call filters all the calls that the `FileWatcher` needs.
     sees_file_steps = disk.calls >= STEP_CALLS
     interceptors = (files, disk_errors) if sees_file_steps else (disk_errors,)
-    guard = ProcessGuard(
-        instructions.boundary, disk if disk.calls else None, output.report_connection, abort_run, interceptors, clock
+    guard = ConnectionGuard(instructions.boundary, output.report_connection) if instructions.boundary else None
+    dispatcher = CallDispatcher(
+        abort_run, guard=guard, disk=disk if disk.calls else None, interceptors=interceptors, clock=clock
     )
     if is_first_start:
-        guard.run(driver.run_once_programs)
+        dispatcher.run(driver.run_once_programs)
         output.report_step("once")
 
     # List the files first, because `commands` may write configuration files, which a fault must not damage.
@@ -123,13 +125,13 @@ def _run_node(instructions: Instructions) -> NoReturn:
         _wait_for_free_ports(instructions)
         for damage in settings.damages:
             _damage_file(data_folder, old_files, damage, output)
-        guard.run(partial(programs.start, commands, driver.system, driver.container))
+        dispatcher.run(partial(programs.start, commands, driver.system, driver.container))
         deadline = time.monotonic() + instructions.start_timeout
         # The setup is not tied to the first start, because a container may exit before it, and rely on its `restart`.
         if "setup" not in settings.finished_steps:
-            # Only the setup of a user's program runs under the guard. A server's client library might write while it
-            # holds Python's global lock, which the guard's thread needs to let that write go on.
-            try_setup = partial(guard.run, driver.try_setup) if instructions.boundary else driver.try_setup
+            # Only the setup of a user's program runs under the filter. A server's client library might write while it
+            # holds Python's global lock, which the dispatcher's thread needs to let that write go on.
+            try_setup = partial(dispatcher.run, driver.try_setup) if instructions.boundary else driver.try_setup
             _repeat_until_no_error(try_setup, deadline, instructions.start_timeout, output)
             output.report_step("setup")
         _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout, output)
@@ -140,7 +142,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=_watch_leader, args=(driver, output), daemon=True).start()
-    _serve(disk, disk_errors, files, Actions(instructions, driver, programs, guard), output)
+    _serve(disk, disk_errors, files, Actions(instructions, driver, programs, dispatcher), output)
 
 
 # Starting the service.

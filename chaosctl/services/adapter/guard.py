@@ -7,9 +7,6 @@ or a text: the path of a Unix socket, or "@name" for an abstract socket, which h
 
 Where the machine cannot hold a connection back, as on macOS, the adapter polls its programs' sockets instead. That
 misses short connections and comes after the first write, so the user is warned first.
-
-A process can have only one such filter. So the guard also receives the system calls that faults of disks, files and
-clocks need, and passes them on.
 """
 
 import errno
@@ -17,27 +14,20 @@ import os
 import re
 import socket
 import struct
-import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from queue import SimpleQueue
-from typing import Literal, NamedTuple, NoReturn, TypeVar
+from typing import Literal, NamedTuple
 
 import msgspec
 import psutil
 
-from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.call_filter import Destination, SystemCall, answer, filter_this_thread, next_call
-from chaosctl.services.linux.disk_errors import DiskErrors
-from chaosctl.services.linux.slow_disk import SlowDisk
+from chaosctl.services.linux.call_filter import Destination, SystemCall, answer
 from chaosctl.services.linux.tcp_table import LISTEN, connections_of, parse_tcp_table, read_tcp_table
-from chaosctl.services.linux.wall_clock import CLOCK_CALLS, WallClock
 from chaosctl.support.process_tree import ancestor_variables, descendants
 
 POLL_S = 0.3
@@ -57,8 +47,6 @@ SYSTEM_SOCKETS = re.compile(
 
 The C library uses them to log and to look up names, and a browser to show its window.
 """
-
-T = TypeVar("T")
 
 
 class GuardNotice(NamedTuple):
@@ -104,120 +92,61 @@ class Boundary(msgspec.Struct, frozen=True):
     """Whether to report a direct connection to another node, which bypasses chaosctl's faults."""
 
 
-class ProcessGuard:
-    """Watches the processes that are started through `run`. Without a boundary, disk or clock, it watches nothing."""
+class ConnectionGuard:
+    """Decides on the connections of a node's programs. `report` takes a notice, and the address that it is about."""
 
-    def __init__(
-        self,
-        boundary: Boundary | None,
-        disk: SlowDisk | None,
-        report: Callable[[GuardNotice, str], None],
-        abort: Callable[[str], NoReturn],
-        interceptors: Sequence[FileWatcher | DiskErrors] = (),
-        clock: WallClock | None = None,
-    ) -> None:
-        self._clock = clock
-        self._interceptors = interceptors
+    def __init__(self, boundary: Boundary, report: Callable[[GuardNotice, str], None]) -> None:
+        self._ports = boundary.ports
         self._report = report
-        self._abort = abort
-        self._starter: ThreadPoolExecutor | None = None
+        self._destinations = Destinations(boundary, report)
         self._connects: SimpleQueue[SystemCall] = SimpleQueue()  # Each thread of a program waits for at most one.
-        calls: set[str] = set()
-        if disk:
-            calls.update(disk.calls)
-        if clock:
-            calls.update(CLOCK_CALLS)
-        if boundary:
-            self._destinations = Destinations(boundary, report)
-            calls.add("connect")
-        if not calls:
-            return
 
-        # The filter applies to one thread and the processes that it starts. We give it a thread of its own, so that it
-        # does not hold up the requests that the adapter sends for clients.
-        self._starter = ThreadPoolExecutor(1)
-        try:
-            filter_fd = self._starter.submit(filter_this_thread, calls).result()
-        except OSError as error:
-            # Polling can replace the filter only for connections. Faults of disks and clocks cannot do without it.
-            if disk or clock or not boundary:
-                abort(f"cannot watch the system calls of the program: {error}")
-            self._start_thread(self._poll, boundary.ports)
-            return
-        self._start_thread(self._receive_calls, filter_fd, disk)
-        self._start_thread(self._answer_connects, filter_fd)
-        if clock:
-            self._start_thread(clock.follow_forever, filter_fd, abort)
-        if disk:
-            # Before 3.11.5, Python keeps its global lock during vfork(2). A child that cannot execute its program
-            # writes the error, and would wait forever for our answer.
-            vars(subprocess)["_USE_VFORK"] = False
-            self._start_thread(disk.release_forever, filter_fd)
+    def enqueue(self, call: SystemCall) -> None:
+        """Leave a `connect` to `answer_forever`, because it may take seconds, and writes must not wait so long."""
+        self._connects.put(call)
 
-    def run(self, start: Callable[[], T]) -> T:
-        """Call `start` in the filtered thread, if there is one, so that its processes inherit the filter."""
-        return self._starter.submit(start).result() if self._starter else start()
-
-    def _start_thread(self, watch: Callable[..., None], *arguments: object) -> None:
-        def watch_or_abort() -> None:
-            try:
-                watch(*arguments)
-            finally:  # Only an error ends it. The programs would hang, or go unwatched.
-                self._abort(f"cannot watch the program: {sys.exception()!r}")
-
-        threading.Thread(target=watch_or_abort, daemon=True).start()
-
-    def _receive_calls(self, filter_fd: int, disk: SlowDisk | None) -> None:
-        while True:
-            if not (call := next_call(filter_fd)):
-                continue
-            if self._clock and call.name in CLOCK_CALLS:
-                self._clock.handle(filter_fd, call)
-                continue
-            if any(each.intercept(filter_fd, call) for each in self._interceptors):
-                continue
-            if disk and call.name in disk.calls:
-                disk.answer_or_hold(filter_fd, call)
-            # Another thread decides on connections, because that may take seconds, and writes must not wait so long.
-            else:
-                self._connects.put(call)
-
-    def _answer_connects(self, filter_fd: int) -> None:
+    def answer_forever(self, filter_fd: int) -> None:
         while True:
             call = self._connects.get()
             destination = call.destination
             if not call.is_readable:
                 self._report(UNREADABLE, "")
-            if destination is None or self._destinations.is_harmless(destination):
+            if destination is None or self._destinations.is_known_safe(destination):
                 answer(filter_fd, call)
-            elif error_number := error_without_server(destination):
+            elif error_number := errno_if_nobody_listens(destination):
                 answer(filter_fd, call, error_number)
-            elif not self._destinations.is_outside(destination):
+            elif not self._destinations.finds_outside_server(destination):
                 answer(filter_fd, call)
             # We leave this call unanswered. If we refused it, the program would fail, and its error would hide ours.
             else:
                 self._report(PREVENTED, destination_text(destination))
 
-    def _poll(self, known_ports: frozenset[int]) -> None:
+    def poll_forever(self) -> None:
+        """Report connections to the outside after they have begun, on a machine that has no filter."""
         self._report(UNGUARDED, "")
         while True:
             time.sleep(POLL_S)
-            for destination in _open_connections(known_ports):
-                if not self._destinations.is_harmless(destination) and self._destinations.is_outside(destination):
+            for destination in _open_connections(self._ports):
+                if self._destinations.is_known_safe(destination):
+                    continue
+                if self._destinations.finds_outside_server(destination):
                     self._report(CONNECTED, destination_text(destination))
 
 
 class Destinations:
-    """Tells on which side of a boundary the destination of a connection is."""
+    """Tells on which side of a boundary the destination of a connection is.
+
+    `is_known_safe` settles the usual cases within microseconds. For the rest, `finds_outside_server` looks at processes
+    and sockets, which may take seconds.
+    """
 
     def __init__(self, boundary: Boundary, report: Callable[[GuardNotice, str], None]) -> None:
         self._boundary = boundary
         self._report = report
-        self._accepted: set[Destination] = set()
+        self._known_safe: set[Destination] = set()
 
-    def is_harmless(self, destination: Destination) -> bool:
-        """Return whether a destination is known to be safe. This settles the usual cases within microseconds."""
-        if destination in self._accepted:
+    def is_known_safe(self, destination: Destination) -> bool:
+        if destination in self._known_safe:
             return True
         if isinstance(destination, str):
             return bool(SYSTEM_SOCKETS.match(destination))
@@ -229,37 +158,38 @@ class Destinations:
         # From a private network, no other machine can be reached.
         return self._boundary.has_private_network
 
-    def _accept(self, destination: Destination) -> bool:
-        """Return whether the destination belongs to this node or another node, or is in `system.allow`.
-
-        An accepted destination is remembered, so that `is_harmless` knows it the next time.
-        """
-        is_own_socket = _is_bound(destination, [os.getpid(), *descendants(os.getpid())])
-        if not is_own_socket:
-            # In a private network, only the experiment can listen on a port. Unix sockets are still shared.
-            is_private = isinstance(destination, Address) and self._boundary.has_private_network
-            if is_private or _is_bound(destination, _pids_of_all_nodes()):
-                if self._boundary.reports_peers:
-                    self._report(PEER, destination_text(destination))
-            elif any(_matches(destination, pattern) for pattern in self._boundary.allowed):
-                self._report(ALLOWED, destination_text(destination))
-            else:
-                return False
-        self._accepted.add(destination)
-        return True
-
-    def is_outside(self, destination: Destination) -> bool:
-        """Return whether a server outside the experiment is there. This may block for seconds."""
-        if self._accept(destination):
+    def finds_outside_server(self, destination: Destination) -> bool:
+        """Return whether a server outside the experiment is there."""
+        if self._learn_if_safe(destination):
             return False
         if isinstance(destination, Address) and not _is_local(destination.host):
             return True
-        if not _answers_from_outside(destination):
+        if not _has_outside_listener(destination):
             return False
         # The listener may be a process of ours that was just killed: it lists no sockets any more, but they still
-        # answer for a moment. So we wait, and look again.
+        # listen for a moment. So we wait, and look again.
         time.sleep(MAX_EXIT_S)
-        return not self._accept(destination) and _answers_from_outside(destination)
+        return not self._learn_if_safe(destination) and _has_outside_listener(destination)
+
+    def _learn_if_safe(self, destination: Destination) -> bool:
+        """Remember a destination as safe if it is at a node or in `system.allow`, and return whether it is."""
+        if _is_bound(destination, [os.getpid(), *descendants(os.getpid())]):
+            pass  # The programs of one node talk to each other, which needs no notice.
+        elif self._is_at_any_node(destination):
+            if self._boundary.reports_peers:
+                self._report(PEER, destination_text(destination))
+        elif any(_matches(destination, pattern) for pattern in self._boundary.allowed):
+            self._report(ALLOWED, destination_text(destination))
+        else:
+            return False
+        self._known_safe.add(destination)
+        return True
+
+    def _is_at_any_node(self, destination: Destination) -> bool:
+        # In a private network, only the experiment can listen on a port. Unix sockets are still shared.
+        if isinstance(destination, Address) and self._boundary.has_private_network:
+            return True
+        return _is_bound(destination, _pids_of_all_nodes())
 
 
 def destination_text(destination: Destination) -> str:
@@ -267,6 +197,18 @@ def destination_text(destination: Destination) -> str:
         return os.fsencode(destination).decode(errors="replace")
     host, port = destination
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def errno_if_nobody_listens(destination: Destination) -> int:
+    """Return the error of connect(2) if it is certain that nothing listens, or else 0. This disturbs no server.
+
+    The caller must fail the program's call with this error. If it let the call go on, a server that starts at just that
+    moment could get the connection.
+    """
+    if isinstance(destination, str):
+        return 0 if destination.startswith("@") or os.path.exists(destination) else errno.ENOENT
+    ports = {each.local_port for each in parse_tcp_table(read_tcp_table(), states={LISTEN})}
+    return errno.ECONNREFUSED if _is_local(destination.host) and destination.port not in ports else 0
 
 
 def _is_local(host: str) -> bool:
@@ -279,19 +221,7 @@ def _is_local(host: str) -> bool:
     return False
 
 
-def error_without_server(destination: Destination) -> int:
-    """Return the error of connect(2) if it is certain that nothing listens, or else 0. This disturbs no server.
-
-    The caller must fail the program's call with this error. If it let the call go on, a server that starts at just that
-    moment could get the connection.
-    """
-    if isinstance(destination, str):
-        return 0 if destination.startswith("@") or os.path.exists(destination) else errno.ENOENT
-    ports = {each.local_port for each in parse_tcp_table(read_tcp_table(), states={LISTEN})}
-    return errno.ECONNREFUSED if _is_local(destination.host) and destination.port not in ports else 0
-
-
-def _answers_from_outside(destination: Destination) -> bool:
+def _has_outside_listener(destination: Destination) -> bool:
     """Return whether an outside server may be listening at the destination. To find out, we connect and send nothing.
 
     For a Unix socket, Linux tells us which process listens. So we recognize a node's socket even under another name.

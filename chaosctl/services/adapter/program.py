@@ -28,9 +28,9 @@ from chaosctl.services.adapter.commands import ABSOLUTE_PATH, ExternalCommand, f
 from chaosctl.services.adapter.http.exchange import Exchange
 from chaosctl.services.adapter.http.json_paths import ids_or_count_at, parse_body
 from chaosctl.services.adapter.http.messages import Response
-from chaosctl.services.adapter.http.operations import HttpOperations, Operation, OwnOperations, StandardOperations
+from chaosctl.services.adapter.http.operations import HttpOperations, OperationBody, OwnOperations, StandardOperations
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
-from chaosctl.services.adapter.http.session import HttpSession
+from chaosctl.services.adapter.http.session import LOGIN_REQUIRED_STATUSES, HttpSession, LoginFailed
 from chaosctl.services.containers.container import join_sockets
 from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, LeaderQuery, SqliteQuery
@@ -43,8 +43,6 @@ MAX_SILENT_START_S = 5.0
 
 We only poll for sockets, so we can miss a worker that closes each connection at once.
 """
-
-LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 
 class OnceProgram(msgspec.Struct, frozen=True):
@@ -137,14 +135,11 @@ class Program(System):
         if not self.options.ready:
             return self._has_worker_started()
         response = session.get_ready_url(self._values)
-        if self._should_log_in(response):
+        if session.should_log_in(response):
             try:
-                values = session.logged_in_values()
-            except Refused as error:
-                if isinstance(error.__cause__, Indeterminate):  # A login that gets a 500 is broken, and not slow.
-                    error.status = error.__cause__.status
-                raise
-            response = session.get_ready_url(values)
+                response = session.get_ready_url(session.logged_in_values())
+            except LoginFailed as error:  # With status 500, the service is broken, and not slow to start.
+                raise Refused(str(error), status=error.login_status) from error
         # Close our idle connection. A single-threaded server would otherwise stay busy with that connection, and could
         # not answer its peers, which may need an answer in order to start.
         session.close()
@@ -162,9 +157,6 @@ class Program(System):
         """Return whether `ready` has answered 2xx. If it names no page, a redirect or "not found" will do too."""
         names_page = not self.options.ready.endswith("}")  # "http://{self:8000}/health", not "http://{self:8000}".
         return response.is_2xx or (not names_page and response.status < HTTPStatus.INTERNAL_SERVER_ERROR)
-
-    def _should_log_in(self, response: Response) -> bool:
-        return response.status in LOGIN_REQUIRED_STATUSES and self.options.login is not None
 
     # The setup
 
@@ -195,11 +187,8 @@ class Program(System):
             raise Refused(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
 
     def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
-        timeout_s = self.options.setup_timeout
         try:
-            response = session.send_slow(request, self._values, timeout_s)
-            if self._should_log_in(response):
-                response = session.send_slow(request, session.logged_in_values(), timeout_s)
+            response = session.send_with_login(request, self._values, self.options.setup_timeout)
         except (Refused, Indeterminate) as error:
             raise Refused(f"{toml_key}: {error}", ErrorCode.NOT_SUPPORTED) from error
         try:
@@ -207,28 +196,29 @@ class Program(System):
         except (Refused, Indeterminate) as error:  # An error about the response names the key already.
             raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error
 
-    # Actions, the leader, operations and queries
+    # Actions, the leader and operations
 
     def act(self, session: HttpSession, name: str, timeout_s: float) -> None:
         """Send the request of an action. Unlike in the setup, a redirect is no success: it may lead to a login."""
         request = self.options.actions[name]
-        response = session.send_slow(request, session.logged_in_values(), timeout_s)
-        if self._should_log_in(response):  # The token may have expired.
-            response = session.send_slow(request, session.logged_in_values(), timeout_s)
+        response = session.send_with_login(request, session.logged_in_values(), timeout_s)
         session.secret_exchange("its request", request, response).raise_unless_succeeded()
 
     def term_led(self, session: HttpSession) -> int | None:
         """Return the term in which this node leads, or None if its response says that it does not lead.
 
-        A term is the number of a period of leadership.
+        A term is the number of a period of leadership. This also updates `leader_answer`, even if it then raises,
+        because a response such as status 503 may still name the leader.
         """
         request = self.options.leader
         assert request is not None, "the driver asks only a service that tells who leads"
         values = session.logged_in_values()
         response = session.send(request, values, max_redirects=0)  # A follower may redirect to the leader.
         document = parse_body(response.body)
-        self.leader_answer = request.compared_values(document, values)  # Even a status 503 may name the leader.
-        exchange = Exchange(request, values, response.status, response.body, document, lambda: "leader: not known")
+        self.leader_answer = request.compared_values(document, values)
+        exchange = Exchange(
+            request, values, response.status, response.body, document, summarize=lambda: "leader: not known"
+        )
         if exchange.matches(request.matchers.indeterminate):
             raise Indeterminate(exchange.summary)
         if not exchange.is_success:
@@ -238,8 +228,18 @@ class Program(System):
         term = exchange.answer
         return term if type(term) is int else None
 
-    def method_for(self, operation: Operation) -> tuple[Callable[..., object], list[object]]:
+    def method_for(self, operation: OperationBody) -> tuple[Callable[..., object], list[object]]:
         return self._operations.perform, [operation]
+
+    def tunnel(self, path: str) -> None:
+        """Pass bytes between a Unix socket of the runner and the program, until both have closed."""
+        with suppress(OSError, Refused), socket.socket(socket.AF_UNIX) as runner:
+            runner.connect(path)
+            with self._session.open_socket() as program:
+                program.settimeout(None)
+                join_sockets(runner, program)
+
+    # Queries
 
     def query(self, session: HttpSession, query: HttpQuery | CommandQuery | SqliteQuery | LeaderQuery) -> list[object]:
         """Return the results of a query.
@@ -259,6 +259,27 @@ class Program(System):
             case SqliteQuery(since_s, among):
                 return [*self._sqlite_files(since_s, among)]
 
+    def _query_http(self, session: HttpSession, url_path: str, json_path: str) -> list[object]:
+        response = session.send_slow(RequestTemplate("GET", url_path), session.logged_in_values(), MAX_QUERY_S)
+        summary = f"GET {url_path}: {session.describe(response)}"
+        if not response.is_2xx:
+            raise Refused(summary)
+        values = ids_or_count_at(parse_body(response.body), json_path)
+        if values is None:
+            raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
+        return values
+
+    def _query_command(self, words: list[str]) -> list[object]:
+        command = ExternalCommand(
+            name=words[0],
+            words=self.node.container.command_inside(*words) if self.node.container else words,
+            folder=self.options.folder,
+            environment=self.options.environment,
+            timeout_s=MAX_QUERY_S,
+        )
+        lines = command.run(self._values).splitlines()
+        return [line.strip() for line in lines if line.strip()]
+
     def _sqlite_files(self, since_s: float, among: list[str]) -> list[str]:
         if container := self.node.container:
             source = Path(sqlite_files.__file__).read_text()
@@ -272,35 +293,6 @@ class Program(System):
         named = [f"/{path}" for word in (*words, *self.environment.values()) for path in ABSOLUTE_PATH.findall(word)]
         opened = [file for file, _mode in open_files(descendants(os.getpid()))]
         return set(map(os.path.realpath, [self.node.folder, self.working_folder or self.node.folder, *named, *opened]))
-
-    def tunnel(self, path: str) -> None:
-        """Pass bytes between a Unix socket of the runner and the program, until both have closed."""
-        with suppress(OSError, Refused), socket.socket(socket.AF_UNIX) as runner:
-            runner.connect(path)
-            with self._session.open_socket() as program:
-                program.settimeout(None)
-                join_sockets(runner, program)
-
-    def _query_command(self, words: list[str]) -> list[object]:
-        command = ExternalCommand(
-            name=words[0],
-            words=self.node.container.command_inside(*words) if self.node.container else words,
-            folder=self.options.folder,
-            environment=self.options.environment,
-            timeout_s=MAX_QUERY_S,
-        )
-        lines = command.run(self._values).splitlines()
-        return [line.strip() for line in lines if line.strip()]
-
-    def _query_http(self, session: HttpSession, url_path: str, json_path: str) -> list[object]:
-        response = session.send_slow(RequestTemplate("GET", url_path), session.logged_in_values(), MAX_QUERY_S)
-        summary = f"GET {url_path}: {session.describe(response)}"
-        if not response.is_2xx:
-            raise Refused(summary)
-        values = ids_or_count_at(parse_body(response.body), json_path)
-        if values is None:
-            raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
-        return values
 
 
 class ProgramWithEffects(Program):

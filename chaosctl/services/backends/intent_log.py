@@ -1,7 +1,7 @@
 """Keeps the events of a step of two-phase commit until we know whether the SQL server has taken that step.
 
 Checks must see the event "committed" exactly if the server has committed. But a node can crash between the
-statement and the event, and a statement such as COMMIT PREPARED cannot store an event. So `SqlDatabase` works in
+statement and the event, and a statement such as COMMIT PREPARED cannot store an event. So sql.py works in
 this order:
 
 1. Write the events to this log, in the node's own store.

@@ -4,9 +4,9 @@ The hard part is *durable events*, with which a role reports a change, such as "
 event if and only if the server has made the change durable. That must hold even if the node crashes between the commit
 and the report. So the event is *held* back, and stored until it has been sent:
 
-- A plain transaction stores its events as rows of the same commit, like an outbox. They are sent afterwards, after a
-  restart if necessary. A scan may see the writes of a commit whose events have not been sent yet. It then waits for
-  those events, because the run may end right after the scan.
+- A plain transaction stores its events as rows of the same commit. They are sent afterwards, after a restart if
+  necessary. A scan may see the writes of a commit whose events have not been sent yet. It then waits for those events,
+  because the run may end right after the scan.
 - The steps of two-phase commit cannot write rows. Their events, which the role's callback `then` emits, go through an
   `IntentLog` (intent_log.py).
 
@@ -16,9 +16,10 @@ the node just before or after it.
 
 from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
 from functools import partial
 from math import ceil
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 import trio
 
@@ -44,6 +45,14 @@ The pool is separate, so that a prepared transaction can finish while all other 
 """
 
 
+@dataclass(eq=False)
+class _PendingCommit:
+    """A commit under way, which is `done` when it has sent its durable events or has failed."""
+
+    written_keys: set[str]
+    done: trio.Event = field(default_factory=trio.Event)
+
+
 class SqlDatabase:
     """Implements `role.Database`. `server` has the form "dialect:address"."""
 
@@ -56,31 +65,24 @@ class SqlDatabase:
         self._clock = incarnation.clock
         self._role = role
         self._lock_timeout = lock_timeout
-        self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
 
         self._sent_event_keys: list[str] = []  # The rows of events that have been sent. The next commit deletes them.
-        # A `trio.Event` for each commit under way, with the keys that the commit writes. The `trio.Event` is set when
-        # the commit has sent its durable events, or has failed.
-        self._unreported_commits: dict[trio.Event, set[str]] = {}
-
-        # The state of two-phase commit.
-        self._in_doubt: dict[str, None] = {}  # The gids that are prepared but not finished, as an ordered set.
-        self._unconfirmed_prepares: set[str] = set()  # The subset whose PREPARE got no answer.
-        # The gids that have a statement in progress, each with a `trio.Event` that is set when the statement ends.
-        self._busy_gids: dict[str, trio.Event] = {}
+        self._pending_commits: list[_PendingCommit] = []
 
         self._transaction_pool = ConnectionPool(self.dialect, self.dialect.ping, MAX_TRANSACTIONS, link)
         self._finisher_pool = ConnectionPool(self.dialect, self.dialect.ping, MAX_FINISHERS, link)
+        self._two_phase = _PreparedTransactions(
+            incarnation, role, self.dialect, self._transaction_pool, self._finisher_pool
+        )
 
     async def open(self) -> None:
         """Wait for the server, load the in-doubt transactions, and send the events that a crash held back."""
         await self._kill_other_connections()  # The first call also creates the table.
-        in_doubt = await self._finisher_pool.call_until_answered(self.dialect.in_doubt)
-        self._in_doubt = dict.fromkeys(in_doubt.value)
+        await self._two_phase.load()
 
         event_rows = await self._read_event_rows()
         self._events.move_to_outbox(HeldEvent(key, line) for key, line in sorted(event_rows.items()))
-        await self._intent_log.recover(self._in_doubt)
+        await self._two_phase.recover_events()
         self._sent_event_keys.extend(event_rows)
 
     @asynccontextmanager
@@ -92,9 +94,11 @@ class SqlDatabase:
         try:
             with self._events.holding(transaction.held):
                 yield transaction
-            if not transaction.is_over:
+            if not transaction.is_over and transaction.has_changes:
                 await self._commit(transaction)
         finally:
+            # A transaction without changes is rolled back too. That removes the placeholder rows which the dialect has
+            # inserted to lock missing keys.
             if not transaction.is_over:
                 await self._roll_back(transaction)
         await self._points.reach(crash_point.post)
@@ -129,25 +133,18 @@ class SqlDatabase:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
 
     async def _commit(self, transaction: "SqlTransaction") -> None:
-        """Commit the writes and the held events.
-
-        If there are none, return without ending the transaction, so that the caller rolls it back. That removes the
-        placeholder rows which the dialect has inserted to lock missing keys.
-        """
+        """Commit the writes and the held events, and send those events."""
         held = list(transaction.held.events)
-        if not transaction.writes and not held:
-            return
-
         event_rows = dict(held)
         # The events of earlier commits have been sent, so this commit removes their rows. Writing None deletes a row.
         deletions = dict.fromkeys(self._sent_event_keys)
         self._sent_event_keys = []
-        await self.call(transaction, self.dialect.put, {**transaction.writes, **event_rows, **deletions})
+        await transaction.call(self.dialect.put, {**transaction.writes, **event_rows, **deletions})
 
-        # A scan that reads one of these keys waits until we have sent our events. Deleted keys are left out. Otherwise
-        # the relay of an outbox could wait while a confirmed message is deleted, and then send that message again.
-        reported = trio.Event()
-        self._unreported_commits[reported] = {key for key, value in transaction.writes.items() if value is not None}
+        # Deleted keys make no scan wait. Otherwise the relay of the pattern `outbox` could wait while a confirmed
+        # message is deleted, and then send that message again.
+        pending = _PendingCommit({key for key, value in transaction.writes.items() if value is not None})
+        self._pending_commits.append(pending)
         try:
             await self._send_commit(transaction, event_keys=list(event_rows))
             if held:
@@ -155,14 +152,14 @@ class SqlDatabase:
                 await self._store.sync()
                 self._sent_event_keys.extend(event_rows)
         finally:
-            del self._unreported_commits[reported]
-            reported.set()
+            self._pending_commits.remove(pending)
+            pending.done.set()
 
-    async def wait_for_reports(self, keys: Collection[str]) -> None:
+    async def wait_for_events(self, keys: Collection[str]) -> None:
         """Wait until the commits that are writing these rows have sent their events."""
-        for reported, written in tuple(self._unreported_commits.items()):
-            if not written.isdisjoint(keys):
-                await reported.wait()
+        for pending in tuple(self._pending_commits):
+            if not pending.written_keys.isdisjoint(keys):
+                await pending.done.wait()
 
     async def _send_commit(self, transaction: "SqlTransaction", event_keys: list[str]) -> None:
         """Run COMMIT and release the connection. Raises RpcError unless the transaction is known to be committed.
@@ -213,18 +210,7 @@ class SqlDatabase:
         crash_point = Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
         await self._points.reach(crash_point.pre)
-        if gid in self._in_doubt or gid in self._busy_gids:
-            raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
-
-        with self._marked_busy(gid):
-            held = await self._intent_log.record("prepared", gid, then)
-            await self.call(transaction, self.dialect.put, transaction.writes)
-            await self._send_prepare(transaction, gid, held)
-            transaction.is_over = True
-            # MariaDB lets another connection finish the transaction only after this one has closed.
-            is_usable = not self.dialect.ties_prepared_to_connection
-            self._transaction_pool.release(transaction.connection, is_usable=is_usable)
-            await self._store.sync()
+        await self._two_phase.prepare(transaction, gid, then)
         await self._points.reach(crash_point.post)
 
     async def commit_prepared(
@@ -239,7 +225,143 @@ class SqlDatabase:
 
     def prepared(self) -> list[str]:
         """Return the gids that are prepared, oldest first, without those whose commit or rollback has begun."""
+        return self._two_phase.idle_gids()
+
+    async def _finish(self, gid: str, crash_point: Point, then: WriteCallback | None, *, commits: bool) -> bool:
+        """Commit or roll back a prepared transaction. Return False if `gid` is not in doubt here."""
+        await self._points.reach(crash_point.pre)
+        is_in_doubt = await self._two_phase.finish(gid, then, commits=commits)
+        await self._points.reach(crash_point.post)
+        return is_in_doubt
+
+
+class SqlTransaction(LocalTransaction):
+    """A transaction that takes its locks on the server and buffers its writes until the end."""
+
+    def __init__(self, database: SqlDatabase, connection: BackendConnection, gid: str | None) -> None:
+        super().__init__(database, gid)
+        self.connection = connection
+        self.held = EventBuffer()
+        self.call = partial(database.call, self)
+        self._wait_for_events = database.wait_for_events
+        self._dialect = database.dialect
+        self._locked_rows: dict[str, bytes | None] = {}
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self.writes or self.held.events)
+
+    async def lock(self, key: str) -> None:
+        """Lock a row until the transaction ends; raises LockTimeout after the database's lock timeout."""
+        if key not in self._locked_rows:
+            self._locked_rows[key] = await self.call(self._dialect.lock_and_get, key)
+
+    def locked_row(self, key: str) -> bytes | None:
+        return self._locked_rows[key]
+
+    async def committed_rows(self, prefix: str) -> dict[str, bytes]:
+        rows = await self.call(self._dialect.scan, prefix)
+        await self._wait_for_events(rows.keys())
+        return rows
+
+
+_PrepareResult = Literal["prepared", "rejected", "unknown"]
+
+
+class _PreparedTransactions:
+    """The transactions of two-phase commit, from their PREPARE to their commit or rollback."""
+
+    def __init__(
+        self,
+        incarnation: Incarnation,
+        role: str,
+        dialect: Dialect,
+        transaction_pool: ConnectionPool,
+        finisher_pool: ConnectionPool,
+    ) -> None:
+        self._store = incarnation.store
+        self._events = incarnation.events
+        self._dialect = dialect
+        self._transaction_pool = transaction_pool
+        self._finisher_pool = finisher_pool
+        self._intent_log = IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
+        self._in_doubt: dict[str, _PrepareResult] = {}  # The gids that the role must still finish, oldest first.
+        self._busy_gids: dict[str, trio.Event] = {}  # Those with a statement in progress. See `_marked_busy`.
+
+    async def load(self) -> None:
+        """Ask the server which transactions are prepared."""
+        answer = await self._finisher_pool.call_until_answered(self._dialect.in_doubt)
+        self._in_doubt = dict.fromkeys(answer.value, "prepared")
+
+    async def recover_events(self) -> None:
+        """After `load`, send the events that a crash has held back."""
+        await self._intent_log.recover(self._in_doubt)
+
+    def idle_gids(self) -> list[str]:
         return [gid for gid in self._in_doubt if gid not in self._busy_gids]
+
+    async def prepare(self, transaction: SqlTransaction, gid: str, then: WriteCallback | None) -> None:
+        if gid in self._in_doubt or gid in self._busy_gids:
+            raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
+
+        with self._marked_busy(gid):
+            held = await self._intent_log.record("prepared", gid, then)
+            await transaction.call(self._dialect.put, transaction.writes)
+            await self._send_prepare(transaction, gid, held)
+            transaction.is_over = True
+            # MariaDB lets another connection finish the transaction only after this one has closed.
+            is_usable = not self._dialect.ties_prepared_to_connection
+            self._transaction_pool.release(transaction.connection, is_usable=is_usable)
+            await self._store.sync()
+
+    async def _send_prepare(self, transaction: SqlTransaction, gid: str, held: list[HeldEvent]) -> None:
+        """Run PREPARE and send its events.
+
+        If the server rejects the statement, nothing is prepared. After a lost connection or a cancellation, the
+        transaction may be prepared and hold locks. So the gid then counts as in doubt, for the role to finish.
+        """
+        result: _PrepareResult = "unknown"
+        try:
+            await transaction.call(self._dialect.prepare, gid)
+            self._events.move_to_outbox(held)
+            result = "prepared"
+        except RpcError as error:
+            if isinstance(error.__cause__, StatementRejected):
+                result = "rejected"
+            raise
+        finally:
+            if result != "rejected":
+                self._in_doubt[gid] = result
+            self._intent_log.forget("prepared", gid)
+
+    async def finish(self, gid: str, then: WriteCallback | None, *, commits: bool) -> bool:
+        while gid in self._busy_gids:
+            await self._busy_gids[gid].wait()
+        if gid not in self._in_doubt:
+            return False
+        with self._marked_busy(gid):
+            await self._apply_decision(gid, then, commits=commits)
+        return True
+
+    async def _apply_decision(self, gid: str, then: WriteCallback | None, *, commits: bool) -> None:
+        """Finish a prepared transaction and send its events, unless another client has already finished it."""
+        step: Step = "committed" if commits else "aborted"
+        held = await self._intent_log.record(step, gid, then)
+
+        may_be_unprepared = self._in_doubt.get(gid) == "unknown"
+        if may_be_unprepared:  # Its PREPARE may still be running, so kill our other connections.
+            await self._finisher_pool.call_until_answered(self._dialect.take_over)
+        finish = partial(self._dialect.finish, commits=commits)
+        was_finished_now, was_repeated = await self._finisher_pool.call_until_answered(finish, gid)
+        self._in_doubt.pop(gid, None)
+
+        # If the server did not know the gid, the events are usually not ours to send. The exception is a repeated call:
+        # our first attempt may have finished the transaction and lost only the answer. But if PREPARE was never
+        # confirmed, the transaction may never have existed, and we report nothing.
+        if was_finished_now or (was_repeated and not may_be_unprepared):
+            self._events.move_to_outbox(held)
+        self._intent_log.forget(step, gid)
+        await self._store.sync()
 
     @contextmanager
     def _marked_busy(self, gid: str) -> Iterator[None]:
@@ -250,83 +372,3 @@ class SqlDatabase:
         finally:
             del self._busy_gids[gid]
             done.set()
-
-    async def _send_prepare(self, transaction: "SqlTransaction", gid: str, held: list[HeldEvent]) -> None:
-        """Run PREPARE and send its events.
-
-        If the server rejects the statement, nothing is prepared. After a lost connection or a cancellation, the
-        transaction may be prepared and hold locks. So the gid then counts as in doubt, for the role to finish.
-        """
-        is_outcome_known = False
-        try:
-            await self.call(transaction, self.dialect.prepare, gid)
-            self._in_doubt[gid] = None
-            self._events.move_to_outbox(held)
-            is_outcome_known = True
-        except RpcError as error:
-            is_outcome_known = isinstance(error.__cause__, StatementRejected)
-            raise
-        finally:
-            if not is_outcome_known:
-                self._in_doubt[gid] = None
-                self._unconfirmed_prepares.add(gid)
-            self._intent_log.forget("prepared", gid)
-
-    async def _finish(self, gid: str, crash_point: Point, then: WriteCallback | None, *, commits: bool) -> bool:
-        """Commit or roll back a prepared transaction. Return False if `gid` is not in doubt here."""
-        await self._points.reach(crash_point.pre)
-        while gid in self._busy_gids:
-            await self._busy_gids[gid].wait()
-        is_in_doubt = gid in self._in_doubt
-        if is_in_doubt:
-            with self._marked_busy(gid):
-                await self._apply_decision(gid, then, commits=commits)
-        await self._points.reach(crash_point.post)
-        return is_in_doubt
-
-    async def _apply_decision(self, gid: str, then: WriteCallback | None, *, commits: bool) -> None:
-        """Finish a prepared transaction and send its events, unless another client has already finished it."""
-        step: Step = "committed" if commits else "aborted"
-        held = await self._intent_log.record(step, gid, then)
-
-        may_be_unprepared = gid in self._unconfirmed_prepares
-        if may_be_unprepared:
-            await self._kill_other_connections()  # Its PREPARE may still be running.
-        finish = partial(self.dialect.finish, commits=commits)
-        was_finished_now, was_repeated = await self._finisher_pool.call_until_answered(finish, gid)
-        self._in_doubt.pop(gid, None)
-        self._unconfirmed_prepares.discard(gid)
-
-        # If the server did not know the gid, the events are usually not ours to send. The exception is a repeated call:
-        # our first attempt may have finished the transaction and lost only the answer. But if PREPARE was never
-        # confirmed, the transaction may never have existed, and we report nothing.
-        if was_finished_now or (was_repeated and not may_be_unprepared):
-            self._events.move_to_outbox(held)
-        self._intent_log.forget(step, gid)
-        await self._store.sync()
-
-
-class SqlTransaction(LocalTransaction):
-    """A transaction that takes its locks on the server and buffers its writes until the end."""
-
-    def __init__(self, database: SqlDatabase, connection: BackendConnection, gid: str | None) -> None:
-        super().__init__(database, gid)
-        self.connection = connection
-        self.held = EventBuffer()
-        self._call = partial(database.call, self)
-        self._wait_for_reports = database.wait_for_reports
-        self._dialect = database.dialect
-        self._locked_rows: dict[str, bytes | None] = {}
-
-    async def lock(self, key: str) -> None:
-        """Lock a row until the transaction ends; raises LockTimeout after the database's lock timeout."""
-        if key not in self._locked_rows:
-            self._locked_rows[key] = await self._call(self._dialect.lock_and_get, key)
-
-    def locked_row(self, key: str) -> bytes | None:
-        return self._locked_rows[key]
-
-    async def committed_rows(self, prefix: str) -> dict[str, bytes]:
-        rows = await self._call(self._dialect.scan, prefix)
-        await self._wait_for_reports(rows.keys())
-        return rows

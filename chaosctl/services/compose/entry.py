@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, TypeVar
 
-from chaosctl.experiment.values import TomlTable
+from chaosctl.services.compose.derived import DerivedService, programs_among
 from chaosctl.services.compose.project import ComposeService
 from chaosctl.services.compose.servers import SERVER_IMAGES, stores_data
 
@@ -32,34 +32,29 @@ class Choice(NamedTuple):
     ready: str
 
 
-def programs_among(tables: Mapping[str, TomlTable]) -> list[str]:
-    """Return the user's programs that keep running."""
-    return [name for name, table in tables.items() if not any(table.get(key) for key in ("kind", "once", "stub"))]
-
-
-def entry_choices(tables: Mapping[str, TomlTable], services: Mapping[str, ComposeService]) -> list[Choice]:
+def entry_choices(services: Mapping[str, DerivedService]) -> list[Choice]:
     """Return the plausible entries, the likeliest first."""
-    names = [name for name in ranked_programs(tables, services) if http_addresses(services[name])]
-    names = _prefer(names, lambda name: bool(services[name].published_ports))
+    names = [name for name in ranked_programs(services) if http_addresses(services[name].compose)]
+    names = _prefer(names, lambda name: bool(services[name].compose.published_ports))
     # Tools such as Adminer publish ports too, but the project does not build them.
-    names = _prefer(names, lambda name: "build" in services[name].settings)
-    return [Choice(name, address) for name in names for address in http_addresses(services[name])]
+    names = _prefer(names, lambda name: "build" in services[name].compose.settings)
+    return [Choice(name, address) for name in names for address in http_addresses(services[name].compose)]
 
 
-def ranked_programs(tables: Mapping[str, TomlTable], services: Mapping[str, ComposeService]) -> list[str]:
+def ranked_programs(services: Mapping[str, DerivedService]) -> list[str]:
     """Return the programs that may be the entry, the likeliest first.
 
     A program is likelier if the project builds its image, and next if it uses a service that stores data. Programs that
     are equal in both keep the order of the file.
     """
-    stores = {name for name, table in tables.items() if stores_data(services[name], table.get("kind"))}
+    stores = {name for name, each in services.items() if stores_data(each.compose, each.table.get("kind"))}
 
     def rank(name: str) -> tuple[bool, bool]:
-        is_built = "build" in services[name].settings
-        uses_store = not stores.isdisjoint(tables[name]["container"]["uses"])
+        is_built = "build" in services[name].compose.settings
+        uses_store = not stores.isdisjoint(services[name].container["uses"])
         return not is_built, not uses_store  # False sorts first.
 
-    return sorted((name for name in programs_among(tables) if name not in stores), key=rank)
+    return sorted((name for name in programs_among(services) if name not in stores), key=rank)
 
 
 def http_addresses(service: ComposeService) -> list[str]:

@@ -8,12 +8,13 @@ service, so that the user can change both.
 from collections.abc import Iterator
 from pathlib import Path
 
-from chaosctl.experiment.values import TomlTable, toml_key, toml_text
+from chaosctl.experiment.values import toml_key, toml_text
 from chaosctl.services.compose.compose_file import opening_lines
+from chaosctl.services.compose.derived import DerivedService, derive_services
 from chaosctl.services.compose.entry import entry_choices, ranked_programs
-from chaosctl.services.compose.project import ComposeService, read_project, with_override_file
+from chaosctl.services.compose.project import read_project, with_override_file
 from chaosctl.services.compose.remedies import free_file_name, remedies_for
-from chaosctl.services.compose.services import derive_tables, name_services
+from chaosctl.services.compose.services import name_services
 
 STARTER_FILE = "chaos.toml"
 
@@ -53,12 +54,13 @@ def compose_starter(file: Path) -> dict[Path, str]:
         compose = [str(path) for path in (*with_override_file([file]), second_file)]
 
     started = {name: service for name, service in services.items() if name not in remedies.skipped}
-    tables = derive_tables(started, project)
+    derived = derive_services(started, project)
     lines = [f"# {reason}" for reason in remedies.reasons]
     lines += [f"skip = {toml_text(remedies.skipped)}  # Services that do not start.", _WORKLOAD, "[system.services]"]
-    lines += _entry_lines(tables, started)
+    lines += _entry_lines(derived)
     lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
-    for name, table in tables.items():
+    for name, service in derived.items():
+        table = service.table
         keys = [key for key in ("kind", "once", "stub") if key in table]
         lines += [f"# {toml_key(name)}.{key} = {toml_text(table[key])}" for key in keys]
 
@@ -66,12 +68,12 @@ def compose_starter(file: Path) -> dict[Path, str]:
     return {Path(STARTER_FILE): experiment} | other_files
 
 
-def _entry_lines(tables: dict[str, TomlTable], services: dict[str, ComposeService]) -> Iterator[str]:
+def _entry_lines(services: dict[str, DerivedService]) -> Iterator[str]:
     """Yield the lines that say which service gets the requests. All but the likeliest choice are comments."""
-    choices = entry_choices(tables, services)
+    choices = entry_choices(services)
     if not choices:
         yield "# No service publishes an HTTP port. Choose which gets the requests, and fill in its PORT."
-        for name in ranked_programs(tables, services):
+        for name in ranked_programs(services):
             yield f'# {toml_key(name)}.ready = "http://{{listen:PORT}}"'
         return
 

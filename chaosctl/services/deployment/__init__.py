@@ -5,9 +5,12 @@ In the order of a run:
     subject.py          what is known before it: the checks, and whether this machine has all that the file needs
     setup.py            mounts the disks, builds the carrier, and writes the instructions of each adapter
     deployment.py       starts the nodes, and adapter_router.py carries what clients say to their adapters
+    migrations.py       notices a container that exits when it is done
     preflight.py        tries each operation, so that an error in the file never becomes a verdict
     steps.py            applies the faults of a `stepwise` file one at a time, with a recovery after each
-    point_step.py       is such a step that crashes a node at a point of its file handling
+    step_fitting.py     fits such a step to the system and the machine
+    step_faults.py      begins and ends its faults, while step_load.py steers the clients
+    point_step.py       crashes a node at a point of its file handling, while sole_copy.py keeps other replicas down
 
 If clients send the user's own requests in place of a standard workload, `own_requests.py` extends the deployment.
 """

@@ -50,7 +50,9 @@ class Majority:
         parts, members = self._parts, self._parts.members
 
         def lacks_leader() -> bool:
-            return bool(self._state().without_leader(members.leaders(), members.last_leader, self.peers))
+            return bool(
+                self._state().leaderless_majority(members.cluster.leaders(), members.cluster.last_leader, self.peers)
+            )
 
         timeout_ns = parts.recovery_timeout_ns
         parts.journal.activity.wait_for("the majority to elect a leader", timeout_ns)

@@ -147,5 +147,5 @@ class ApplicationExperiment(ServiceExperiment):
 def require_application(experiment: Experiment, file: object) -> ApplicationExperiment:
     """Return the same experiment. Raises BadInput, which names `file`, if it is no application."""
     if not isinstance(experiment, ApplicationExperiment):
-        raise BadInput.in_file(file, "trials need workload.scenario or [expect.effects]. Use `run`.")
+        raise BadInput.in_file(str(file), "trials need workload.scenario or [expect.effects]. Use `run`.")
     return experiment

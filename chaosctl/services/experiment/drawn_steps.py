@@ -12,13 +12,14 @@ it. The field `during` of the step holds the second fault. An *action* is an adm
 declares, such as a compaction.
 
 A correct system survives each step, because every fault ends, and loses nothing that was synced. But some systems
-promise less: with promise = "no-fsync", the default plan leaves out its step "power-cut". Such exclusions go by the
-name or the kind of a step (`left_out.py`). The steps here reuse names such as "power-cut", so they are excluded too.
+promise less: with promise = "no-fsync", the default plan leaves out its step "power-cut". `left_out.py` excludes
+the steps here too, by the names that they share with the plan.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
+from typing import NamedTuple
 
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.experiment.targets import TargetEntry
@@ -30,14 +31,14 @@ from chaosctl.faults.partition import Partition
 from chaosctl.node.pattern import majority
 from chaosctl.node.seeds import random_stream
 from chaosctl.services.experiment.connections import has_peers
-from chaosctl.services.experiment.default_plan import (
-    FAILOVER_S,
-    HEAD_START_S,
-    MAX_DELAY_S,
-    OUTAGE_S,
-    planned_steps,
+from chaosctl.services.experiment.default_plan import FAILOVER_S, HEAD_START_S, MAX_DELAY_S, OUTAGE_S, planned_steps
+from chaosctl.services.experiment.left_out import (
+    CRASH_ALL_STEP,
+    POWER_CUT_STEP,
+    RESTART_IN_PARTITION_STEP,
+    RESTART_MAJORITY_STEP,
+    left_out_of_draw,
 )
-from chaosctl.services.experiment.left_out import ONLY_BETWEEN_SERVICES, left_out_of_plan
 from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
 from chaosctl.services.experiment.timetable import PlannedStep, needed_s, schedule
 
@@ -83,9 +84,7 @@ def draw_steps(
     steps: list[PlannedStep] = []
     previous_name = None
     while not steps or needed_s(steps) < length_s / stretch:
-        of_plan, others = _candidates(experiment, random, elects=elects)
-        others = [step for step in others if not step.is_among(left_out)]
-        choices = _draw_group(of_plan, others, previous_name, random)
+        choices = _candidates(experiment, left_out, random, elects=elects).draw_group(previous_name, random)
         if not choices:
             return []
         for choice in choices:  # A kind of step keeps its first weight for the whole run.
@@ -96,65 +95,74 @@ def draw_steps(
     return schedule(steps, stretch, elects=elects)
 
 
-def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
-    """Return the reason for each fault that is never drawn, by its name or kind."""
-    left_out = left_out_of_plan(experiment, elects=elects)
-    # Nodes that forget their state rely on a majority to remember it. So if they must not all crash at once, a majority
-    # must not crash either.
-    if "crash-all" in left_out:
-        left_out["restart-majority"] = left_out["crash-all"]
-    # The default plan may skip the links between the replicas of a service, but the drawn steps do hit those links.
-    return {name: why for name, why in left_out.items() if why != ONLY_BETWEEN_SERVICES}
+class _Candidates(NamedTuple):
+    """The steps that may come next, each with newly drawn nodes and times."""
 
+    of_plan: list[PlannedStep]
+    """Those of the default plan. They get only `PLAN_SHARE` of the draws, if there are preferred steps."""
+    preferred: list[PlannedStep]
+    """Those of this module, and a few of the plan."""
 
-def _draw_group(
-    of_plan: list[PlannedStep], others: list[PlannedStep], previous_name: str | None, random: Random
-) -> list[PlannedStep]:
-    """Return the group from which the next step is drawn. `previous_name` is None for the first step."""
-    takeovers = [step for step in of_plan if step.fault.is_failover()]
-    if takeovers and previous_name is None:  # The run measures the first takeover, and fits its later faults to it.
-        return takeovers
+    def draw_group(self, previous_name: str | None, random: Random) -> list[PlannedStep]:
+        """Return the group from which the next step is drawn. `previous_name` is None for the first step."""
+        takeovers = [step for step in self.of_plan if step.fault.is_failover()]
+        if takeovers and previous_name is None:  # The run measures the first takeover, and fits its later faults to it.
+            return takeovers
 
-    same_as_previous = [step for step in of_plan + others if step.name == previous_name]
-    repetitions = [step for step in same_as_previous if step.crashes or step.during]
-    if repetitions and random.random() < REPEAT_SHARE:
-        return repetitions
-    if not others:
-        return of_plan
-    if of_plan and random.random() < PLAN_SHARE:
-        return of_plan
-    return others
+        same_as_previous = [step for step in self.of_plan + self.preferred if step.name == previous_name]
+        repetitions = [step for step in same_as_previous if step.crashes or step.during]
+        if repetitions and random.random() < REPEAT_SHARE:
+            return repetitions
+        if not self.preferred:
+            return self.of_plan
+        if self.of_plan and random.random() < PLAN_SHARE:
+            return self.of_plan
+        return self.preferred
 
 
 def _candidates(
-    experiment: ServiceExperiment, random: Random, *, elects: bool
-) -> tuple[list[PlannedStep], list[PlannedStep]]:
-    """Return the default plan's steps and the other ones, each with newly drawn nodes and times."""
+    experiment: ServiceExperiment, left_out: dict[str, str], random: Random, *, elects: bool
+) -> _Candidates:
     system = experiment.system.shuffled(random)
-    nodes = system.node_names()
-    of_plan = planned_steps(experiment.model_copy(update={"system": system}), elects=elects)
+    plan = planned_steps(experiment.model_copy(update={"system": system}), elects=elects)
+    if system.is_single_service:
+        preferred = _of_single_service(system, plan, random, elects=elects)
+    else:
+        preferred = _of_application(system, plan, random)
+    return _Candidates(plan, [step for step in preferred if not step.is_among(left_out)])
 
-    others: list[PlannedStep] = []
-    if not system.is_single_service:
-        others += _restart_behind_link(of_plan, random)
-        for name, replicas in system.replicas().items():
-            service = system.services[name]
-            if len(replicas) > 1 and not (service.stub or service.leave_out):
-                cluster = _Replicas(replicas, random, is_alone=False)
-                others += cluster.crashes()
-                if has_peers(system, name):
-                    others += [*cluster.network_faults(), *cluster.combinations()]
-    elif len(nodes) > 1:
-        cluster = _Replicas(nodes, random, is_alone=True)
-        others += [*cluster.network_faults(), *cluster.crashes(), *cluster.combinations(), *cluster.power_cuts(of_plan)]
-        if elects:
-            others += cluster.faults_of_leader()
-        # Many published bugs need an action or a change of leader. So these steps of the plan join `others` too,
-        # where they are not limited to `PLAN_SHARE`.
-        actions = _actions_without_restart(of_plan, system)
-        others += [step for step in of_plan if step.fault.awaits_leaders()]
-        others += [*actions, *cluster.actions_in_partitions(actions)]
-    return of_plan, others
+
+def _of_single_service(
+    system: ServiceSystem, plan: list[PlannedStep], random: Random, *, elects: bool
+) -> Iterator[PlannedStep]:
+    nodes = system.node_names()
+    if len(nodes) <= 1:
+        return
+    cluster = _Replicas(nodes, random, is_whole_system=True)
+    yield from cluster.network_faults()
+    yield from cluster.crashes()
+    yield from cluster.combinations()
+    yield from cluster.power_cuts(plan)
+    if elects:
+        yield from cluster.faults_of_leader()
+
+    # Many published bugs need a change of leader or an action, so we prefer these steps of the plan too.
+    yield from (step for step in plan if step.fault.awaits_leaders())
+    actions = _actions_without_restart(plan, system)
+    yield from actions
+    yield from cluster.actions_in_partitions(actions)
+
+
+def _of_application(system: ServiceSystem, plan: list[PlannedStep], random: Random) -> Iterator[PlannedStep]:
+    yield from _restart_behind_link(plan, random)
+    for name, replicas in system.replicas().items():
+        service = system.services[name]
+        if len(replicas) > 1 and not (service.stub or service.leave_out):
+            cluster = _Replicas(replicas, random, is_whole_system=False)
+            yield from cluster.crashes()
+            if has_peers(system, name):
+                yield from cluster.network_faults()
+                yield from cluster.combinations()
 
 
 @dataclass(frozen=True)
@@ -163,8 +171,8 @@ class _Replicas:
 
     nodes: list[str]
     random: Random
-    is_alone: bool
-    """Whether these replicas are the whole system. If there are other services, a partition must spare their links."""
+    is_whole_system: bool
+    """If there are other services, a partition must spare their links."""
 
     def network_faults(self) -> Iterator[PlannedStep]:
         first, second, *rest = self.nodes
@@ -174,7 +182,7 @@ class _Replicas:
             yield PlannedStep("cut-link", Partition(shape="link", source=first, dest=second), self._noticed_s())
             yield PlannedStep("mute-node", self._one_way(first, [second, *rest]), self._noticed_s())
             yield PlannedStep("deafen-node", self._one_way([second, *rest], first), self._noticed_s())
-        if self.is_alone and len(self.nodes) > 3:  # With three nodes, both shapes would equal "cut-link".
+        if self.is_whole_system and len(self.nodes) > 3:  # With three nodes, both shapes would equal "cut-link".
             yield PlannedStep("bridge", Partition(shape="bridge", target=first), self._noticed_s())
             yield PlannedStep("ring", Partition(shape="ring"), self._noticed_s())
 
@@ -184,15 +192,15 @@ class _Replicas:
 
         # With a head start, a node that wakes up serves clients before it can hear of a new leader. A head start works
         # by isolating the node, which would cut its links to other services too.
-        head_start_s = HEAD_START_S if self.is_alone else 0.0
+        head_start_s = HEAD_START_S if self.is_whole_system else 0.0
         pause = Pause(target=[*self._minority()]).model_copy(update={"head_start": head_start_s})
         yield PlannedStep("pause-minority", pause, self._absence_s())
 
     def crashes(self) -> Iterator[PlannedStep]:
         yield self._restart("restart-node", self.nodes[0])
         yield PlannedStep("crash-minority", Crash(target=[*self._minority()]), self._absence_s())
-        yield self._restart("restart-majority", [*self._majority()])
-        yield self._restart("crash-all", [*self.nodes])
+        yield self._restart(RESTART_MAJORITY_STEP, [*self._majority()])
+        yield self._restart(CRASH_ALL_STEP, [*self.nodes])
 
     def combinations(self) -> Iterator[PlannedStep]:
         """Yield pairs in which some nodes restart during a partition.
@@ -201,12 +209,12 @@ class _Replicas:
         elect it only if they still remember their newer state.
         """
         for target in (self.nodes[-1:], self._majority(), self.nodes):
-            restart = self._restart("restart-in-partition", [*target])
+            restart = self._restart(RESTART_IN_PARTITION_STEP, [*target])
             yield PlannedStep("partition-for-restart", self._isolation(), self._noticed_s(), during=restart)
         first, second, *rest = self.nodes
         if rest:  # A node that forgets its vote in the restart may vote for both ends of the cut link.
             cut = Partition(shape="link", source=first, dest=second)
-            restart = self._restart("restart-in-partition", [*rest])
+            restart = self._restart(RESTART_IN_PARTITION_STEP, [*rest])
             yield PlannedStep("partition-for-restart", cut, self._noticed_s(), during=restart)
 
     def actions_in_partitions(self, actions: Sequence[PlannedStep]) -> Iterator[PlannedStep]:
@@ -226,7 +234,7 @@ class _Replicas:
     def power_cuts(self, plan: Sequence[PlannedStep]) -> Iterator[PlannedStep]:
         """Yield variants of the default plan's power cuts, which hit only a minority or a majority of the nodes."""
         cut = Crash(target=[*self.random.choice((self._minority(), self._majority()))], disk=POWER_CUT)
-        yield PlannedStep("power-cut", cut, QUICK_S.draw(self.random))
+        yield PlannedStep(POWER_CUT_STEP, cut, QUICK_S.draw(self.random))
 
         # The plan also has a pair that holds back the syncs of the disks and then cuts the power, to catch a node that
         # acknowledges a write too early. Keep the disk fault of that pair, and replace its power cut.
@@ -242,7 +250,7 @@ class _Replicas:
         yield PlannedStep("deafen-leader", Partition(shape="one-way", dest="leader"), self._noticed_s())
         if len(self.nodes) > 2:
             lag = Partition(shape="isolate", target="follower")
-            restart = self._restart("restart-in-partition", "leader")
+            restart = self._restart(RESTART_IN_PARTITION_STEP, "leader")
             yield PlannedStep("partition-for-restart", lag, self._noticed_s(), during=restart)
         if len(self.nodes) > 4:
             split = Partition(groups=[["leader", "follower"], ["rest"]])
@@ -260,7 +268,7 @@ class _Replicas:
     def _isolation(self) -> Partition:
         minority = self._minority()
         rest = self.nodes[len(minority) :]
-        if self.is_alone:
+        if self.is_whole_system:
             return Partition(groups=[[*minority], [*rest]])
         return Partition(shape="link", source=[*minority], dest=[*rest])
 

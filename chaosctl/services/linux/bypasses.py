@@ -12,7 +12,7 @@ from itertools import count
 
 import trio
 
-from chaosctl.services.linux.carrier import RootPids, Run
+from chaosctl.services.linux.carrier import RootPids, RunContext
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_table import connections_of
@@ -23,7 +23,9 @@ MAX_POLL_S = 2.0
 """Most connections begin with their program, or come again. So we look less often as a run goes on."""
 
 
-async def watch_for_direct_connections(loopback: Loopback, node_by_inside_port: Mapping[int, str], run: Run) -> None:
+async def watch_for_direct_connections(
+    loopback: Loopback, node_by_inside_port: Mapping[int, str], run: RunContext
+) -> None:
     """Report each direct connection between two nodes, until cancelled."""
     # Not the proxy's `SocketOwners`. Each first searches the processes that it found last, and this one mostly finds
     # adapters, which connect to their node directly.

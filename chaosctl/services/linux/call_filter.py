@@ -98,41 +98,24 @@ The code that vdso.py puts into a program reads the true time in this way.
 ARGUMENT_BYTES = 8
 
 
-class _FilterRule(NamedTuple):
-    """struct sock_filter: one instruction. A jump skips a number of rules, depending on the result of its test."""
-
-    code: int
-    skip_if_true: int = 0
-    skip_if_false: int = 0
-    value: int = 0
+class _HasAnyBit(NamedTuple):
+    argument: int
+    bits: int
 
 
-def _load_argument(index: int) -> _FilterRule:
-    return _FilterRule(LOAD, value=ARGUMENTS_OFFSET + ARGUMENT_BYTES * index)
+class _IsNot(NamedTuple):
+    argument: int
+    value: int
 
 
-EXEMPTIONS = {
-    "clock_gettime": [_load_argument(5), _FilterRule(JUMP_IF_EQUAL, value=UNFILTERED, skip_if_true=1)],
-    "futex": [  # We hold a futex call only if it has a deadline on the wall clock.
-        _load_argument(1),
-        _FilterRule(JUMP_IF_SET, value=FUTEX_CLOCK_REALTIME, skip_if_false=3),
-        _load_argument(3),
-        _FilterRule(JUMP_IF_EQUAL, value=0, skip_if_true=1),
-    ],
-    "open": [_load_argument(1), _FilterRule(JUMP_IF_SET, value=OPEN_CHANGES, skip_if_false=1)],
-    "openat": [_load_argument(2), _FilterRule(JUMP_IF_SET, value=OPEN_CHANGES, skip_if_false=1)],
-    "mmap": [  # We hold only a shared, writable mapping, because only that can change a file.
-        _load_argument(2),
-        _FilterRule(JUMP_IF_SET, value=PROT_WRITE, skip_if_false=3),
-        _load_argument(3),
-        _FilterRule(JUMP_IF_SET, value=MAP_SHARED, skip_if_false=1),
-    ],
+WAITS_ONLY_IF: dict[str, list[_HasAnyBit | _IsNot]] = {
+    "clock_gettime": [_IsNot(5, UNFILTERED)],
+    "futex": [_HasAnyBit(1, FUTEX_CLOCK_REALTIME), _IsNot(3, 0)],  # It has a deadline on the wall clock.
+    "open": [_HasAnyBit(1, OPEN_CHANGES)],
+    "openat": [_HasAnyBit(2, OPEN_CHANGES)],
+    "mmap": [_HasAnyBit(2, PROT_WRITE), _HasAnyBit(3, MAP_SHARED)],  # Only such a mapping can change a file.
 }
-"""The rules for the calls that wait only if they have certain arguments.
-
-In the filter, two more rules follow each of these lists: "wait", and then "allow". A test exempts a call by jumping
-over "wait".
-"""
+"""The calls that wait only if their arguments, counted from 0, meet all these conditions."""
 
 NOTIFICATION = struct.Struct("=QI4xi12x6Q")
 """struct seccomp_notif: its ID, the thread, the number of the call, and its arguments."""
@@ -171,20 +154,8 @@ def filter_this_thread(calls: Collection[str] = ("connect",)) -> int:
     """Filter this thread and all that it starts, for good. Return the descriptor for `next_call`, or raise OSError."""
     if sys.platform != "linux" or platform.machine() not in ARCHITECTURES:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
-    numbers = {name: number for number, name in _call_names().items()}
-    seccomp = numbers["seccomp"]
-    allow = _FilterRule(RETURN, value=RET_ALLOW)
-    wait = _FilterRule(RETURN, value=RET_USER_NOTIF)
-    rules = [
-        _FilterRule(LOAD, value=ARCHITECTURE_OFFSET),
-        _FilterRule(JUMP_IF_EQUAL, value=ARCHITECTURES[platform.machine()], skip_if_true=1),
-        allow,
-        _FilterRule(LOAD, value=NUMBER_OFFSET),
-    ]
-    for name in numbers.keys() & calls:
-        of_call = [*EXEMPTIONS.get(name, ()), wait, allow]
-        rules += [_FilterRule(JUMP_IF_EQUAL, value=numbers[name], skip_if_false=len(of_call)), *of_call]
-    rules.append(allow)
+    seccomp = _call_numbers()["seccomp"]
+    rules = _compile(calls)
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
     call_libc("prctl", PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
@@ -248,10 +219,16 @@ def _respond(filter_fd: int, call: SystemCall, error_number: int, flags: int, re
 
 
 @cache
-def _call_names() -> dict[int, str]:
+def _call_numbers() -> dict[str, int]:
+    """Return the calls that this architecture has."""
     column = list(ARCHITECTURES).index(platform.machine())
     numbers = {name: row[column] for name, row in CALL_NUMBERS.items()}
-    return {number: name for name, number in numbers.items() if number is not None}
+    return {name: number for name, number in numbers.items() if number is not None}
+
+
+@cache
+def _call_names() -> dict[int, str]:
+    return {number: name for name, number in _call_numbers().items()}
 
 
 def _control(filter_fd: int, request: int, data: bytes) -> bytes:
@@ -279,3 +256,47 @@ def _read_destination(thread_id: int, socket_fd: int, pointer: int, length: int)
     if name.startswith("\0"):
         return name.replace("\0", "@")
     return os.path.realpath(os.path.join(f"/proc/{thread_id}/cwd", name.partition("\0")[0]))
+
+
+# The program that the kernel runs for each call.
+
+
+class _FilterRule(NamedTuple):
+    """struct sock_filter: one instruction. A jump skips a number of rules, depending on the result of its test."""
+
+    code: int
+    skip_if_true: int = 0
+    skip_if_false: int = 0
+    value: int = 0
+
+
+_ALLOW = _FilterRule(RETURN, value=RET_ALLOW)
+_WAIT = _FilterRule(RETURN, value=RET_USER_NOTIF)
+
+
+def _compile(calls: Collection[str]) -> list[_FilterRule]:
+    """Return a filter that makes these calls wait. It allows other calls, and all calls of another architecture."""
+    numbers = _call_numbers()
+    rules = [
+        _FilterRule(LOAD, value=ARCHITECTURE_OFFSET),
+        _FilterRule(JUMP_IF_EQUAL, value=ARCHITECTURES[platform.machine()], skip_if_true=1),
+        _ALLOW,
+        _FilterRule(LOAD, value=NUMBER_OFFSET),
+    ]
+    for name in numbers.keys() & calls:
+        of_call = _wait_if(WAITS_ONLY_IF.get(name, []))
+        rules += [_FilterRule(JUMP_IF_EQUAL, value=numbers[name], skip_if_false=len(of_call)), *of_call]
+    return [*rules, _ALLOW]
+
+
+def _wait_if(conditions: list[_HasAnyBit | _IsNot]) -> list[_FilterRule]:
+    """Return the rules that make a call wait if it meets all conditions, and allow it otherwise."""
+    rules = [_WAIT]
+    for condition in reversed(conditions):  # From the end, because a failed test skips all rules up to `_ALLOW`.
+        load = _FilterRule(LOAD, value=ARGUMENTS_OFFSET + ARGUMENT_BYTES * condition.argument)
+        if isinstance(condition, _HasAnyBit):
+            test = _FilterRule(JUMP_IF_SET, value=condition.bits, skip_if_false=len(rules))
+        else:
+            test = _FilterRule(JUMP_IF_EQUAL, value=condition.value, skip_if_true=len(rules))
+        rules = [load, test, *rules]
+    return [*rules, _ALLOW]

@@ -1,8 +1,8 @@
 """A carrier moves the traffic between real programs, and applies faults to it.
 
 There are three. `TcpProxy` forwards byte streams between programs of this machine, and `ContainerProxy` between
-containers. `SwitchedNetwork` forwards IP packets. Each gets a `Run`, whose parts are declared here because this package
-cannot import the runner.
+containers. `SwitchedNetwork` forwards IP packets. Each gets a `RunContext`, whose parts are declared here because
+this package cannot import the runner.
 
 A *label* names a message inside a byte stream by what it does, such as "COMMIT (INSERT orders)". A fault can select
 messages by their label, or start when such a message passes. Only the two proxies use labels.
@@ -37,11 +37,11 @@ class UdpUse(NamedTuple):
     port: int
     is_declared: bool
     """Whether the node got the port from a placeholder."""
-    is_proven: bool
+    has_traffic: bool
     """Whether a node was seen to send there."""
 
 
-class Run(NamedTuple):
+class RunContext(NamedTuple):
     """What a carrier needs from the runner."""
 
     network: Network
@@ -62,10 +62,10 @@ class Carrier(ABC):
     """For each node, the paths of the namespaces that it must enter."""
 
     @abstractmethod
-    async def carry(self, run: Run) -> None:
+    async def carry(self, run: RunContext) -> None:
         """Forward the traffic until cancelled, with the delays and faults of the run's network."""
 
-    async def look_for_udp(self, run: Run) -> None:  # noqa: B027 - optional.
+    async def look_for_udp(self, run: RunContext) -> None:  # noqa: B027 - optional.
         """Look now for UDP that this carrier cannot pass, and report it to `run.saw_udp`.
 
         `carry` looks for such traffic too, but only from time to time.

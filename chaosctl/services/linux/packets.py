@@ -21,7 +21,7 @@ from chaosctl.experiment.model import NetworkTable, NodesByRole
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux import switch
-from chaosctl.services.linux.carrier import Carrier, PortMapping, Run
+from chaosctl.services.linux.carrier import Carrier, PortMapping, RunContext
 from chaosctl.services.linux.namespaces import node_ip_address
 from chaosctl.services.linux.programs import python_command
 from chaosctl.services.linux.switch import (
@@ -102,7 +102,7 @@ class SwitchedNetwork(Carrier):
             self._process.kill()
             self._process.wait()
 
-    async def carry(self, run: Run) -> None:
+    async def carry(self, run: RunContext) -> None:
         """Mirror the effects of the run's network to the switch until cancelled. Raises RunError if it exits."""
         run.network.delegate_to(self)
         while True:

@@ -33,7 +33,7 @@ import trio
 from chaosctl.faults.network.labelled import Hold, LabelledMessage
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import NOT_KEPT, RESET, TCP_DATA, Delivery
-from chaosctl.services.linux.carrier import LabelledConnection, Run
+from chaosctl.services.linux.carrier import LabelledConnection, RunContext
 from chaosctl.services.linux.tcp_table import ESTABLISHED, is_established
 from chaosctl.support.units import NS_PER_S
 
@@ -209,15 +209,15 @@ class Pipe:
         part_start = 0
         for start, message in self._labelled_connection.read(received, from_client=self._from_client):
             message_start = start and start + kept_size
-            delay_ns = self._network.intercept(message)
-            if delay_ns != 0 or message.refusal_status:  # None means that the fault ends the connection.
+            decision = self._network.intercept(message)
+            if decision.delay_ns or decision.ends_connection or message.refusal_status:
                 boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
                 parts[-1].data = data[part_start:boundary]
-                parts.append(_Part(data[boundary:], delay_ns=delay_ns or 0))
+                parts.append(_Part(data[boundary:], delay_ns=decision.delay_ns))
                 part_start = boundary
             parts[-1].messages.append(message)
-            if delay_ns is None:
-                parts[-1].ending = _Flag.SILENCE if message.is_lost_silently else _Flag.RST
+            if decision.ends_connection:
+                parts[-1].ending = _Flag.SILENCE if decision.is_silent else _Flag.RST
                 return parts
             if message.refusal_status:
                 parts[-1].ending = _Flag.REFUSAL
@@ -576,7 +576,7 @@ A few are normal, because a crash closes a node's sockets before the proxy has f
 class ProxyContext:
     """What all connections of a proxy share."""
 
-    run: Run
+    run: RunContext
     bandwidth_turns: defaultdict[tuple[str, str], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
     """For each link whose bandwidth is limited, the lock at which its connections queue."""
     ambiguous_connections: int = 0

@@ -25,7 +25,7 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.network import TCP_DATA
 from chaosctl.services.linux.addresses import Address, PortReservations
 from chaosctl.services.linux.bypasses import poll_intervals_s, watch_for_direct_connections
-from chaosctl.services.linux.carrier import Carrier, PortMapping, Run
+from chaosctl.services.linux.carrier import Carrier, PortMapping, RunContext
 from chaosctl.services.linux.loopback import Loopback, private_loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_pipe import Endpoint, Pipe, ProxyContext
@@ -77,7 +77,7 @@ class TcpProxy(Carrier):
     def __exit__(self, *_error: object) -> None:
         self._resources.close()
 
-    async def carry(self, run: Run) -> None:
+    async def carry(self, run: RunContext) -> None:
         if not self._ports:
             return
         forwarder = Forwarder(run, self._has_keep_alive)
@@ -91,7 +91,7 @@ class TcpProxy(Carrier):
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
                 nursery.start_soon(trio.serve_listeners, partial(self._serve, port, owners, forwarder), [listener])
 
-    async def look_for_udp(self, run: Run) -> None:
+    async def look_for_udp(self, run: RunContext) -> None:
         if len(self._nodes) > 1:  # Twice, because some sockets count only if they last.
             await watch_for_udp(self._loopback, self.port_mappings, run, intervals_s=(0, 0))
 
@@ -130,7 +130,7 @@ class TcpProxy(Carrier):
         return any(row.has_keep_alive for row in parse_tcp_table(table) if (row.local_port, row.remote_port) == ports)
 
     async def _identify_client(
-        self, client: trio.SocketStream, port: _ProxyPort, owners: SocketOwners, run: Run
+        self, client: trio.SocketStream, port: _ProxyPort, owners: SocketOwners, run: RunContext
     ) -> list[str]:
         """Return the node that has connected, or all that may have if the socket is closed already.
 
@@ -164,7 +164,7 @@ class Forwarder:
     `has_keep_alive` tells whether the program at one side would probe a silent peer, and so end a half-open connection.
     """
 
-    def __init__(self, run: Run, has_keep_alive: Callable[[Endpoint], Awaitable[bool]]) -> None:
+    def __init__(self, run: RunContext, has_keep_alive: Callable[[Endpoint], Awaitable[bool]]) -> None:
         self.run = run
         self._context = ProxyContext(run)
         self._has_keep_alive = has_keep_alive

@@ -18,7 +18,7 @@ from typing import NamedTuple
 import trio
 
 from chaosctl.services.linux.addresses import Address, ephemeral_ports, split_address
-from chaosctl.services.linux.carrier import PortMapping, RootPids, Run, UdpUse
+from chaosctl.services.linux.carrier import PortMapping, RootPids, RunContext, UdpUse
 from chaosctl.services.linux.loopback import Loopback
 from chaosctl.services.linux.socket_owners import SocketOwners
 from chaosctl.services.linux.tcp_table import connections_of, parse_tcp_table
@@ -39,7 +39,7 @@ class _NodeSocket(NamedTuple):
 
 
 async def watch_for_udp(
-    loopback: Loopback, mappings: Mapping[tuple[str, int], PortMapping], run: Run, intervals_s: Iterable[float]
+    loopback: Loopback, mappings: Mapping[tuple[str, int], PortMapping], run: RunContext, intervals_s: Iterable[float]
 ) -> None:
     """Look after each interval, and call `run.saw_udp` with each sign of UDP between nodes."""
     with ExitStack() as resources:
@@ -85,7 +85,7 @@ class _Signs:
             if outside and self._receive(outside):
                 is_reached = True
             if outside or is_reached or self._seems_to_listen(each):
-                uses.append(UdpUse(each.node, each.port, is_declared=bool(outside), is_proven=is_reached))
+                uses.append(UdpUse(each.node, each.port, is_declared=bool(outside), has_traffic=is_reached))
         self._previous_sockets = sockets
         return sorted(uses, key=lambda use: not use.is_declared)
 

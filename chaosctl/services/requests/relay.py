@@ -18,7 +18,7 @@ from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Invocation
-from chaosctl.services.adapter.http.messages import Response
+from chaosctl.services.adapter.http.messages import RelayOrder, Response
 from chaosctl.services.requests.logs import LogMark
 from chaosctl.services.requests.scenario import ScenarioRequest
 from chaosctl.services.requests.scenario_guard import ScenarioGuard
@@ -70,18 +70,18 @@ class Relay:
         request: ScenarioRequest,
         node: str,
         *,
-        is_probe: bool = False,
+        is_counted: bool = True,
         refusals: list[int] | None = None,
         patience_s: float = 0,
     ) -> Reply:
-        """Send a request once. Metrics ignore a probe.
+        """Send a request once. Metrics ignore it unless it `is_counted`.
 
         `refusals` are the statuses with which a healthy application says "no" to a scenario. Default: nearly all 4xx.
         A request of a scenario waits for `patience_s` beyond `workload.timeout`.
         """
         request.log_mark = LogMark(self._members)
         if request.http is None:
-            row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=is_probe))
+            row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=not is_counted))
             if row.type == "ok":
                 return Reply("ok", row, None)
             return Reply("refused" if row.refused else "error", row, None)
@@ -93,16 +93,10 @@ class Relay:
         request.is_under_way = True
         sent_s = time.monotonic()
         try:
-            extra = {
-                "file": str(file),
-                "response_file": str(response_file),
-                "refusals": refusals,
-                "expected": request.expected,
-                "patience_s": patience_s,
-            }
-            invocation = self._workload.of_scenario(request.name, request.key, node, extra)
+            order = RelayOrder(str(file), str(response_file), refusals, request.expected, patience_s)
+            invocation = self._workload.of_scenario(request.name, request.key, node, msgspec.structs.asdict(order))
             row = await self._clients.complete(
-                msgspec.structs.replace(invocation, probe=is_probe, patience_s=patience_s)
+                msgspec.structs.replace(invocation, probe=not is_counted, patience_s=patience_s)
             )
             # The adapter may have got a response that a fault has then kept from the client.
             has_response = row.type == "ok" or row.status != 0

@@ -34,8 +34,9 @@ from pamqp.commands import Basic, Confirm, Tx
 from pamqp.frame import frame_parts
 from pamqp.header import ProtocolHeader
 
-from chaosctl.services.traffic.labels import AnswerKind, LabelList, Meaning, mask_name
+from chaosctl.services.traffic.labels import LabelList, Meaning, mask_name
 from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, ByteStream, Parsing, Unreadable, check_table_size
+from chaosctl.support.answer_labels import AnswerKind
 
 Method: TypeAlias = type[base.Frame]
 """One of pamqp's classes, such as `Basic.Publish`. Their base class stands for an unknown method."""

@@ -13,12 +13,13 @@ differ between requests. Faults can aim at a label. Traffic that we cannot read 
 from chaosctl.services.traffic.amqp import AmqpParser
 from chaosctl.services.traffic.http import HttpParser
 from chaosctl.services.traffic.ids import FollowedIds
-from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST, AnswerKind
+from chaosctl.services.traffic.labels import UNREAD_PUSH, UNREAD_REQUEST
 from chaosctl.services.traffic.mariadb import MariaDbParser
 from chaosctl.services.traffic.postgresql import PostgreSqlParser
 from chaosctl.services.traffic.redis import RedisParser
 from chaosctl.services.traffic.smtp import GREETING, SmtpParser
 from chaosctl.services.traffic.stream import ByteStream, Frame, Parser, Unreadable
+from chaosctl.support.answer_labels import AnswerKind
 
 PARSER_BY_CLIENTS_BYTE: dict[bytes, type[Parser]] = {b"\0": PostgreSqlParser, b"*": RedisParser, b"A": AmqpParser}
 

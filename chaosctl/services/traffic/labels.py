@@ -5,10 +5,10 @@ A label names a message by what it does: `GET /orders/17` has the label `GET /or
 """
 
 import re
-from enum import StrEnum
 
 import msgspec
 
+from chaosctl.support.answer_labels import AnswerKind
 from chaosctl.support.masking import mask_bytes
 from chaosctl.support.text import shorten
 
@@ -41,20 +41,6 @@ _WORD = re.compile(
     """,
     re.VERBOSE,
 )
-
-
-class AnswerKind(StrEnum):
-    """The first words of an answer's label."""
-
-    OK = "answer to"
-    EMPTY = "empty answer to"
-    """No row, job or value. This tells a poll that found nothing from the one that found a request."""
-    ERROR = "error answer to"
-
-
-def asked_label(label: str) -> str:
-    """Return the label of the request that a message answers, or else its own."""
-    return re.sub(f"^({'|'.join(AnswerKind)}) ", "", label)
 
 
 def prepares_branch(label: str) -> bool:

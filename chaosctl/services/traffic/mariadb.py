@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from chaosctl.services.traffic import mariadb_wire as wire
 from chaosctl.services.traffic import sql
-from chaosctl.services.traffic.labels import AnswerKind, Meaning
+from chaosctl.services.traffic.labels import Meaning
 from chaosctl.services.traffic.mariadb_wire import (
     CapabilityFlag,
     CommandCode,
@@ -25,8 +25,10 @@ from chaosctl.services.traffic.mariadb_wire import (
     StatusFlag,
     read_server_payload,
 )
-from chaosctl.services.traffic.sql import TransactionTracker
+from chaosctl.services.traffic.sql_statements import UNKNOWN_STATEMENT, SqlStatement
+from chaosctl.services.traffic.sql_transactions import TransactionTracker
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
+from chaosctl.support.answer_labels import AnswerKind
 
 
 class MariadbRequest(NamedTuple):
@@ -34,7 +36,7 @@ class MariadbRequest(NamedTuple):
 
     command: int
     meaning: Meaning = Meaning()
-    statement: sql.SqlStatement = sql.UNKNOWN_STATEMENT
+    statement: SqlStatement = UNKNOWN_STATEMENT
 
 
 class MariaDbParser:
@@ -45,7 +47,7 @@ class MariaDbParser:
         self._server_status: int = StatusFlag.AUTOCOMMIT  # From the latest OK or EOF.
         self._is_deadlock = False  # Whether the answer that we are reading reports a deadlock.
         self._transactions = TransactionTracker()
-        self._prepared_by_id: dict[bytes, sql.SqlStatement] = {}
+        self._prepared_by_id: dict[bytes, SqlStatement] = {}
         self._unanswered: deque[MariadbRequest] = deque()
 
     # From the client
@@ -95,10 +97,10 @@ class MariaDbParser:
                 self._prepared_by_id[wire.LAST_PREPARED_ID] = statement
                 return MariadbRequest(command, statement=statement)
             case CommandCode.EXECUTE | CommandCode.BULK_EXECUTE:
-                statement = self._prepared_by_id.get(body[: wire.STATEMENT_ID_BYTES], sql.UNKNOWN_STATEMENT)
+                statement = self._prepared_by_id.get(body[: wire.STATEMENT_ID_BYTES], UNKNOWN_STATEMENT)
                 return MariadbRequest(command, self._transactions.execute([statement]))
             case CommandCode.FETCH:
-                return MariadbRequest(command, self._transactions.execute([sql.SqlStatement("FETCH")]))
+                return MariadbRequest(command, self._transactions.execute([SqlStatement("FETCH")]))
             case CommandCode.CLOSE:
                 self._prepared_by_id.pop(body[: wire.STATEMENT_ID_BYTES], None)
             case CommandCode.BINLOG_DUMP | CommandCode.BINLOG_DUMP_GTID:
@@ -153,7 +155,7 @@ class MariaDbParser:
         self._is_deadlock = payload.startswith(wire.DEADLOCK_PACKET)
         return AnswerKind.ERROR
 
-    def _read_prepared(self, stream: ByteStream, statement: sql.SqlStatement, answer: PrepareOk) -> Parsing[None]:
+    def _read_prepared(self, stream: ByteStream, statement: SqlStatement, answer: PrepareOk) -> Parsing[None]:
         """Remember the ID that the server gave a statement, and skip the definitions that follow."""
         self._prepared_by_id[answer.statement_id] = statement
         check_table_size(self._prepared_by_id, "prepared statements")

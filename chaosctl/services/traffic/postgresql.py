@@ -20,9 +20,11 @@ from collections import deque
 from typing import NamedTuple
 
 from chaosctl.services.traffic import sql
-from chaosctl.services.traffic.labels import AnswerKind, Meaning, mask_name
-from chaosctl.services.traffic.sql import TransactionTracker
+from chaosctl.services.traffic.labels import Meaning, mask_name
+from chaosctl.services.traffic.sql_statements import UNKNOWN_STATEMENT, SqlStatement
+from chaosctl.services.traffic.sql_transactions import TransactionTracker
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
+from chaosctl.support.answer_labels import AnswerKind
 
 MAX_NAME_BYTES = 63
 """The server ignores the rest of a name too."""
@@ -79,8 +81,8 @@ class PostgreSqlParser:
         self._asks_for_encryption = False
         self._has_begun = False
         self._transactions = TransactionTracker()
-        self._prepared: dict[bytes, sql.SqlStatement] = {}
-        self._portals: dict[bytes, sql.SqlStatement] = {}
+        self._prepared: dict[bytes, SqlStatement] = {}
+        self._portals: dict[bytes, SqlStatement] = {}
         self._unanswered: deque[PostgresqlRequest] = deque()
         self._simple_query_outcome = AnswerKind.OK  # The outcome of the current Query's statements so far.
         self._is_simple_query_deadlocked = False
@@ -144,7 +146,7 @@ class PostgreSqlParser:
             check_table_size(self._prepared, "prepared statements")
         elif message_type == BIND:
             _portal, _, after_portal = body.partition(b"\0")
-            statement = self._prepared.get(_parse_name(after_portal), sql.UNKNOWN_STATEMENT)
+            statement = self._prepared.get(_parse_name(after_portal), UNKNOWN_STATEMENT)
             self._portals[_parse_name(body)] = statement
             check_table_size(self._portals, "portals")
         elif message_type == CLOSE:
@@ -157,7 +159,7 @@ class PostgreSqlParser:
         if message_type == QUERY:
             meaning = self._transactions.execute(sql.scan(body, sql.POSTGRESQL))
         elif message_type == EXECUTE:
-            statement = self._portals.get(_parse_name(body), sql.UNKNOWN_STATEMENT)
+            statement = self._portals.get(_parse_name(body), UNKNOWN_STATEMENT)
             meaning = self._transactions.execute([statement])
         elif message_type in (COPY_DONE, COPY_FAIL) and self._is_last_request_sync():
             self._unanswered.pop()  # The server ignores a Sync during COPY.

@@ -17,15 +17,9 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import NamedTuple
 
-from chaosctl.services.traffic.labels import (
-    MAX_MASKED_BYTES,
-    MAX_NAME_LENGTH,
-    AnswerKind,
-    LabelList,
-    Meaning,
-    mask_name,
-)
+from chaosctl.services.traffic.labels import MAX_MASKED_BYTES, MAX_NAME_LENGTH, LabelList, Meaning, mask_name
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
+from chaosctl.support.answer_labels import AnswerKind
 from chaosctl.support.masking import mask_bytes
 
 _SUBSCRIPTION = Meaning()

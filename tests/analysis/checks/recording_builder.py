@@ -30,7 +30,7 @@ import msgspec
 
 from chaosctl.analysis.history.recording import INFO_GROUPS, Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.result import CheckResult
 from chaosctl.faults.row import FaultRow
 from tests.analysis.fault_rows import fault_row

@@ -6,7 +6,7 @@
 import pytest
 
 from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 

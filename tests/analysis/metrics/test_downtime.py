@@ -8,8 +8,8 @@ import pytest
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.downtime import Downtime
-from chaosctl.analysis.metrics.gaps import notable_outages
 from chaosctl.analysis.metrics.metric import Observed
+from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 
 FAULTS = {"partition": 1000, "crash": 3000, "pause": 5000}

@@ -25,7 +25,7 @@ def test_lock_conflicts_are_steady_and_count_from_the_start(simulate):
     periods = degraded_periods(run.finished.recording)
 
     assert run.verdict == "pass", run.why
-    assert demand.startup_end_ns == 0
+    assert demand.startup.end_ns == 0
     assert sum(period.start_ns < 1e9 for period in periods) == 1
 
 

@@ -208,7 +208,7 @@ def test_only_a_suspected_seed_makes_a_sweep_unknown(experiment, is_suspected, e
 def test_only_a_suspected_schedule_makes_an_exploration_unknown(experiment, is_suspected, exit_code):
     *seeds, last = with_last_seed_unknown(is_suspected=is_suspected)
     last.schedule = ()
-    exploration = Sweep(experiment, SweepOptions(swarm=True), [last, *seeds])
+    exploration = Sweep(experiment, SweepOptions(is_exploration=True), [last, *seeds])
 
     assert exploration.exit_code == exit_code
 

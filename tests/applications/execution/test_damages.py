@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from chaosctl import api
 from chaosctl.applications.execution.late_work import LateWork
 from chaosctl.applications.oracle.judge import judge_trial
-from chaosctl.applications.oracle.verdict.accounting import WriteCoverage
+from chaosctl.applications.oracle.verdict.write_coverage import WriteCoverage
 from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables

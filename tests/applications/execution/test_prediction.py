@@ -8,7 +8,8 @@ from uuid import UUID
 
 import pytest
 
-from chaosctl.applications.execution.prediction import MAX_CHARS, Transcript, Unpredictable, learn, predict
+from chaosctl.applications.execution.prediction import Unpredictable, learn_template, predict
+from chaosctl.applications.execution.transcripts import MAX_CHARS, Transcript
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 
 
@@ -36,7 +37,7 @@ def predicted(later, created=lambda _: answer(), paid=lambda _: answer(), new_an
         pay = post("/pay", json.dumps({"note": token(copy, "note")}))
         return Transcript(user(copy), {0: (post("/new"), created(copy)), 1: (pay, paid(copy)), 2: (later(copy), None)})
 
-    template = learn([transcript(copy) for copy in (1, 2, 3)], step=1, later=2)
+    template = learn_template([transcript(copy) for copy in (1, 2, 3)], unanswered=1, later=2)
     so_far = {0: (post("/new"), new_answer or created(4)), 1: (transcript(4).exchanges[1][0], None)}
     return predict(template, Transcript(user(4), so_far), transcript(5) if template.needs_donor else None)
 

@@ -7,7 +7,7 @@ import pytest
 
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.records.trials import ReferenceRunEnded, WarmedUp
+from chaosctl.applications.records.events import ReferenceRunEnded, WarmedUp
 from tests.applications.execution.runs import explore, require, run_chaosctl
 from tests.services.requests.experiments import with_program
 

@@ -7,7 +7,7 @@ import pytest
 from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.applications.records.trials import ReferenceRunEnded, TrialEnded, WarmedUp
+from chaosctl.applications.records.events import ReferenceRunEnded, TrialEnded, WarmedUp
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import ExitCode, RunError

@@ -18,26 +18,23 @@ from chaosctl.applications.experiment.trials import (
     TrialTable,
 )
 from chaosctl.applications.oracle.judge import Judgement, judge_trials
-from chaosctl.applications.oracle.next_step import Wait, next_step
+from chaosctl.applications.oracle.next_step import reason_to_wait
+from chaosctl.applications.records.changes import CALL_LABEL, Change
 from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.records.trials import (
     Answer,
-    Change,
     FirstAttempt,
     HoldResult,
     Injection,
-    KnownEffect,
-    KnownRequest,
-    KnownService,
     Observation,
     ReferenceRun,
     ScenarioResult,
     Trial,
-    UsualMessage,
     Waiting,
-    WarmUp,
 )
-from chaosctl.applications.reference.rows import CALL_LABEL, Flattener
+from chaosctl.applications.records.warm_up import KnownEffect, KnownRequest, KnownService, UsualMessage, WarmUp
+from chaosctl.applications.reference.cells import Flattener
+from chaosctl.applications.reference.rows import change_of
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 NOW_S = 1_800_000_000
@@ -75,23 +72,25 @@ SERVICES = {
 
 
 def new(table, store="table", **row) -> Change:
-    return FLATTENER.change(store, table, None, row)
+    return change_of(FLATTENER, store, table, None, row)
 
 
 def gone(table, store="table", **row) -> Change:
-    return FLATTENER.change(store, table, row, None)
+    return change_of(FLATTENER, store, table, row, None)
 
 
 def changed(table, **columns) -> Change:
     """A column that changes has a tuple of its old and its new value."""
     pairs = {name: value if isinstance(value, tuple) else (value, value) for name, value in columns.items()}
-    return FLATTENER.change("table", table, *({name: pair[side] for name, pair in pairs.items()} for side in (0, 1)))
+    return change_of(
+        FLATTENER, "table", table, *({name: pair[side] for name, pair in pairs.items()} for side in (0, 1))
+    )
 
 
 def key(name, old, value, *, expires=False, is_fleeting=True) -> Change:
     rows = (None if each is None else {"expires": expires, "value": each} for each in (old, value))
     return msgspec.structs.replace(
-        FLATTENER.change("redis", name, *rows), expires=expires, is_fleeting=expires and is_fleeting
+        change_of(FLATTENER, "redis", name, *rows), expires=expires, is_fleeting=expires and is_fleeting
     )
 
 
@@ -221,8 +220,8 @@ class Run:
     def unfinished_jobs(self) -> list[str]:
         """Return the tables for whose jobs the runner would wait in the last trial."""
         reference, judgements = judge_trials(self.recording(), self.ignore, self.matters)
-        step = next_step(judgements[-1].trial, reference, may_wait=True)
-        return list(step.unfinished_jobs) if isinstance(step, Wait) else []
+        wait = reason_to_wait(judgements[-1].trial, reference)
+        return list(wait.unfinished_jobs) if wait else []
 
     def verdict(self) -> str:
         """Return "pass", "remark", or the symptom, such as "lost: orders". A doubt adds a question mark."""

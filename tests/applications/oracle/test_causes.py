@@ -2,9 +2,11 @@
 
 import pytest
 
-from chaosctl.applications.oracle.verdict.causes import Cause, group_by_cause, suspect_of
+from chaosctl.applications.oracle.verdict.causes import AcceptKey, suspect_of
+from chaosctl.applications.oracle.verdict.grouping import group_by_cause
 from chaosctl.applications.oracle.wording.symptoms import Symptom
-from chaosctl.applications.records.trials import Trial, WarmUp
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.records.warm_up import WarmUp
 from tests.applications.oracle.recordings import (
     AT_COMMIT,
     CANCEL,
@@ -76,8 +78,8 @@ def test_server_that_forgets_is_explained():
     ],
 )
 def test_accept_must_name_all_the_damage(key, is_accepted):
-    cause = Cause("missing", frozenset(["a", "cart:{id}"]))
-    assert cause.accepted_as({"other": "", key: "known"}) == (key if is_accepted else None)
+    needed = AcceptKey("missing", frozenset(["a", "cart:{id}"]))
+    assert needed.accepted_as({"other": "", key: "known"}) == (key if is_accepted else None)
 
 
 GROUPS = {

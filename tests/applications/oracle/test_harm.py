@@ -5,6 +5,7 @@ import re
 import pytest
 
 from chaosctl.applications.records.trials import Answer, FirstAttempt, Outage
+from chaosctl.applications.reference.rows import paired
 from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import (
     CONFLICT,
@@ -211,5 +212,5 @@ def test_what_only_the_retry_repairs_is_one_remark(run, count):
 def test_rows_without_a_primary_key_are_paired_unless_they_are_of_different_requests():
     ann, ben, others = ({"name": name, "balance": 10} for name in ("ann", "ben", EARLIER_ID))
     poorer, richer, ours = ann | {"balance": 5}, ben | {"balance": 15}, others | {"name": OWN_ID}
-    pairs = FLATTENER.paired([others, ann, ben], [ours, richer, poorer])
+    pairs = paired(FLATTENER, [others, ann, ben], [ours, richer, poorer])
     assert pairs == [(ann, poorer), (ben, richer), (others, None), (None, ours)]

@@ -5,7 +5,8 @@ import pytest
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.applications.oracle.run_check import Changes
 from chaosctl.applications.oracle.verdict.causes import suspect_of
-from chaosctl.applications.records.trials import Answer, KnownLock
+from chaosctl.applications.records.trials import Answer
+from chaosctl.applications.records.warm_up import KnownLock
 from tests.applications.oracle.recordings import ERROR, OK, app, changed, key, new
 
 EXPIRED = {"expired_lock": "lock:*", "held_s": 3.1}

@@ -7,9 +7,11 @@ import pytest
 
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trial, judge_trials
-from chaosctl.applications.records.trials import Answer, InDoubt, KnownEffect, KnownRequest, Outage, ReferenceRun
+from chaosctl.applications.records.trials import Answer, InDoubt, Outage, ReferenceRun
+from chaosctl.applications.records.warm_up import KnownEffect, KnownRequest
+from chaosctl.applications.reference.cells import Flattener
 from chaosctl.applications.reference.redaction import Redactor
-from chaosctl.applications.reference.rows import Flattener
+from chaosctl.applications.reference.rows import new_effect
 from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,
@@ -845,7 +847,7 @@ def test_a_random_key_without_a_digit_is_compared_like_those_of_the_reference_ru
 def test_one_of_two_users_must_not_get_the_effects_of_both(charged, verdict):
     def charges(*users):
         ids = [f"u{user:a<15}" for user in users]
-        return [Flattener(ids, ids, NOW_S).new_effect("charge", each) for each in ids]
+        return [new_effect(Flattener(ids, ids, NOW_S), "charge", each) for each in ids]
 
     run = operation(charges).twice(lambda number: charges(10 + number, 20 + number), race="two-users")
     assert run.race(charges(*charged), race="two-users").verdict() == verdict

@@ -1,4 +1,4 @@
-"""The runner learns from one function whether to wait, to sample again, or to stop."""
+"""The runner learns from one module whether to wait, to sample again, or to stop."""
 
 import re
 from dataclasses import replace
@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.applications import execution
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, Wait, next_step
+from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, Wait, next_step, reason_to_wait
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.trials import Trial
 from tests.applications.oracle.recordings import CANCEL, CONFLICT, OK, PAY, app, new
@@ -22,11 +22,11 @@ SHOP = app([ORDER, PAYMENT])
 def steps_for(run):
     """Return the answer while the runner may wait, and afterwards."""
     reference, [judgement] = judge_trials(run.recording(), (), run.matters)
-    return next_step(judgement.trial, reference, may_wait=True), next_step(judgement.trial, reference)
+    return reason_to_wait(judgement.trial, reference), next_step(judgement.trial, reference)
 
 
 def test_a_trial_with_the_usual_changes_is_done_at_once():
-    assert steps_for(SHOP.fault([ORDER, PAYMENT])) == (NothingWrong(is_undone=False), NothingWrong(is_undone=False))
+    assert steps_for(SHOP.fault([ORDER, PAYMENT])) == (None, NothingWrong(is_undone=False))
 
 
 @pytest.mark.parametrize(("payments", "is_work_missing"), [(0, True), (2, False)])

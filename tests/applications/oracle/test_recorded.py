@@ -5,7 +5,9 @@ Each file in recorded/ has the reference runs and trials of one search. keep.py 
 
 import pytest
 
-from chaosctl.applications.oracle.verdict.causes import group_by_cause, group_reviews, suspect_of
+from chaosctl.applications.oracle.verdict.causes import suspect_of
+from chaosctl.applications.oracle.verdict.grouping import group_by_cause
+from chaosctl.applications.oracle.verdict.reviews import group_reviews
 from chaosctl.applications.reference.names import outermost
 from tests.applications.oracle.judging import judged_instances
 from tests.applications.oracle.keep import FOLDER

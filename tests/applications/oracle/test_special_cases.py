@@ -12,7 +12,7 @@ import pytest
 from chaosctl.applications.oracle.judge import judge_trial
 from chaosctl.applications.oracle.rules.leftovers import Leftovers
 from chaosctl.applications.oracle.rules.tolerances import Tolerances
-from chaosctl.applications.records.trials import Change
+from chaosctl.applications.records.changes import Change
 from tests.applications.oracle.judging import judged_instances
 
 RECORDED_ELSEWHERE = {

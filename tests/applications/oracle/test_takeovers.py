@@ -7,7 +7,8 @@ import pytest
 
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.takeovers import takeover_remarks, untested_failovers
-from chaosctl.applications.records.trials import Absence, KnownService
+from chaosctl.applications.records.trials import Absence
+from chaosctl.applications.records.warm_up import KnownService
 from tests.applications.oracle.recordings import (
     FAILOVER,
     OWN_ID,

@@ -3,7 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from chaosctl.applications.records.trials import Answer, KnownRequest
+from chaosctl.applications.records.trials import Answer
+from chaosctl.applications.records.warm_up import KnownRequest
 from tests.applications.oracle.judging import explore
 from tests.applications.oracle.recordings import CANCEL, CONFLICT, ERROR, OK, PAY, app, changed, mail, new
 from tests.applications.oracle.trips import BOOKED, CHARGE, FAILED, REFUND, ROOM, SEAT, STARTED, at, saga, staged, trip
@@ -86,7 +87,7 @@ def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
 
     with_room = run.fault([*left, ROOM], ERROR).judgement()
     assert not with_room.symptom.doubt
-    assert with_room.ending == "neither"
+    assert with_room.fate == "neither"
 
 
 @pytest.mark.parametrize(("usual", "left"), [(TCC, STARTED), (NUMBERED, new("trips", state=0))])
@@ -116,7 +117,7 @@ def test_the_state_may_be_in_an_old_row_that_a_retry_takes_up_again():
     assert retried.declaring("carts.status", "hotels").judgement().symptom.choices == [["carts.error"]]
     assert retried.fault([cart("failed")], ERROR).verdict() == "pass"
     assert run.fault([cart("failed", credit=(50, 0))], ERROR).verdict() == "not undone: carts"
-    assert run.fault([cart("paying")], ERROR).judgement().ending == "neither"
+    assert run.fault([cart("paying")], ERROR).judgement().fate == "neither"
 
 
 def test_a_version_that_the_abort_has_raised_is_only_to_review():
@@ -139,7 +140,7 @@ def test_giving_up_after_202_is_a_question_unless_the_scenario_does_so_too():
     for request in (PAY, f"{PAY} #2"):
         assert run.fault([FAILED, CHARGE], ACCEPTED, request=request).verdict() == "not undone: bank"
         assert run.fault([FAILED, REFUND], ACCEPTED, request=request).verdict() != "pass"
-        assert run.fault([STARTED], ACCEPTED, request=request).judgement().ending == "neither"
+        assert run.fault([STARTED], ACCEPTED, request=request).judgement().fate == "neither"
 
 
 def test_what_the_abort_in_the_scenario_takes_back_is_no_part_of_the_record():
@@ -160,7 +161,7 @@ def test_a_request_that_is_refused_anyway_may_give_up_earlier_but_not_lose_its_m
     assert run.fault([FAILED], CONFLICT, **second).verdict() == "pass"
     assert run.fault([FAILED, *declined], ERROR, CONFLICT, **second).verdict() == "pass"
     assert run.fault([FAILED, BACK], CONFLICT, **second).verdict() == "not undone: ledger"
-    assert run.fault(declined, OK).judgement().ending == "neither"
+    assert run.fault(declined, OK).judgement().fate == "neither"
     run = with_declined([BOOKED, DEBIT], [*declined, mail(text="sorry")], [OK, CONFLICT])
     assert run.fault(declined, CONFLICT, **second).verdict() != "pass"
 
@@ -190,7 +191,7 @@ def test_a_cancel_that_overtakes_the_worker_leaves_neither_charge_nor_refund(wor
     )
     assert run.race([cancelled], race="together").verdict() == "remark"
     for rows in ([cancelled, work], [cancelled, undo], [cancelled, *serial[1:]], [BOOKED], [STARTED]):
-        assert run.race(rows, race="together").judgement().ending in ("neither", "unclear")
+        assert run.race(rows, race="together").judgement().fate in ("neither", "unclear")
     assert not run.race([cancelled, work], race="together").judgement().symptom.doubt
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace as replace_fields
 
 from msgspec.structs import replace
 
-from chaosctl.applications.reference.rows import CALL_LABEL
+from chaosctl.applications.records.changes import CALL_LABEL
 from tests.applications.oracle.recordings import app, call, changed, new
 
 

@@ -1,6 +1,6 @@
 """Which messages the default plan holds until something happens."""
 
-from chaosctl.applications.records.trials import KnownLock, UsualMessage
+from chaosctl.applications.records.warm_up import KnownLock, UsualMessage
 from tests.applications.plan.warm_ups import ORDER, SELL, ask, charge, places, plan_of, request, transaction
 
 

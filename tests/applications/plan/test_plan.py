@@ -8,7 +8,7 @@ from chaosctl.applications.experiment.trials import (
     MessageTrigger,
 )
 from chaosctl.applications.plan.trials import default_plan, thorough_additions
-from chaosctl.applications.records.trials import KnownService, UsualMessage
+from chaosctl.applications.records.warm_up import KnownService, UsualMessage
 from tests.applications.plan.warm_ups import (
     ORDER,
     ROLES,

@@ -3,7 +3,7 @@
 from itertools import count
 
 from chaosctl.applications.plan.trials import default_plan
-from chaosctl.applications.records.trials import CLIENTS, KnownRequest, KnownService, UsualMessage, WarmUp
+from chaosctl.applications.records.warm_up import CLIENTS, KnownRequest, KnownService, UsualMessage, WarmUp
 
 ROLES = {"api": "api", "wallet": "api", "worker": "worker", "db": "server", "queue": "server", "bank": "stub"}
 _exchanges = count(1)

@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.records.trials import KnownRequest, ReferenceRun
+from chaosctl.applications.records.trials import ReferenceRun
+from chaosctl.applications.records.warm_up import KnownRequest
 from tests.applications.oracle.recordings import CANCEL, COMMIT, OK, PAY, app, changed, new
 
 

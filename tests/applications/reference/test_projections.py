@@ -2,8 +2,9 @@
 
 import pytest
 
+from chaosctl.applications.reference.cells import DAY_S, Flattener
 from chaosctl.applications.reference.redaction import Redactor
-from chaosctl.applications.reference.rows import DAY_S, Flattener
+from chaosctl.applications.reference.rows import change_of
 from tests.applications.oracle.recordings import EARLIER_ID, NOW_S, OWN_ID, app, changed, gone
 
 START = "2031-05-01 10:00"
@@ -77,7 +78,7 @@ def test_odd_trait_is_a_question_unless_it_varies_without_a_fault(usual, found):
 @pytest.mark.parametrize(("later_s", "expected"), [(DAY_S * 0.7, "pass"), (60, "lost: t")])
 def test_date_of_today_changes_only_at_midnight(later_s, expected):
     usual, found = (
-        [Flattener([], [], now_s).change("table", "t", None, {"day": day})]
+        [change_of(Flattener([], [], now_s), "table", "t", None, {"day": day})]
         for now_s, day in ((NOW_S, "2027-01-15"), (NOW_S + later_s, "2027-01-16"))
     )
     assert app(usual).fault(found).verdict() == expected

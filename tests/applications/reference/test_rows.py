@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from chaosctl.applications.records.trials import Moment
+from chaosctl.applications.records.changes import Moment
 from chaosctl.applications.reference.redaction import Redactor
 from tests.applications.oracle.recordings import EARLIER_ID, FLATTENER, NOW_S, OWN_ID, call, changed, gone, new
 

@@ -9,15 +9,24 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.applications.oracle.judge import Judgement
-from chaosctl.applications.oracle.verdict.causes import Cause, Suspect
+from chaosctl.applications.oracle.verdict.causes import AcceptKey, Cause, Suspect
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.plan import selection
 from chaosctl.applications.records.exploration import PlannedTrial, Search
-from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
-from chaosctl.applications.search import bookkeeping, pool, schedule, search
-from chaosctl.applications.search.instance import CurrentActivity, Done, Finish, Job, Try, Up
-from chaosctl.applications.search.instances import InstanceEnded
-from chaosctl.applications.search.resume import changes_between
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, WarmUp
+from chaosctl.applications.search import bookkeeping, pool, search, stop_rule
+from chaosctl.applications.search.plan_inputs import changes_between
+from chaosctl.applications.search.protocol import (
+    CurrentActivity,
+    Finish,
+    InstanceEnded,
+    Job,
+    ReadyForTrials,
+    RunTrial,
+    ScenarioPassed,
+    TrialDone,
+)
 from chaosctl.applications.search.sharing import Shares
 from chaosctl.runner.result import Failed
 from chaosctl.search.explore import ExploreOptions
@@ -34,12 +43,12 @@ MAX_TURNS = 3000
 class FakeInstance:
     def __init__(self, cluster, listener):
         self.cluster, self.listener, self.folder = cluster, listener, f"runs/{len(cluster.instances)}"
-        self.steps = deque([CurrentActivity("starting"), Up(0), Up(0, WarmUp())])
+        self.steps = deque([CurrentActivity("starting"), ScenarioPassed(0), ReadyForTrials(0, WarmUp())])
         self.has_thread = self.has_ended = self.ran_concurrently = False
         self.trials = []
 
     def send(self, order):
-        if isinstance(order, Try):
+        if isinstance(order, RunTrial):
             self.cluster.log.append("repetition" if order.fault.count > 1 else "trial")
         self.steps.append(order)
 
@@ -59,21 +68,21 @@ class FakeInstance:
             return None
         if isinstance(step := self.steps.popleft(), Finish):
             return self.end()
-        if isinstance(step, CurrentActivity | Up):
+        if isinstance(step, CurrentActivity | ScenarioPassed | ReadyForTrials):
             return self.listener(step)
         self.trials.append(step.name)
         is_broken = chance.random() < self.cluster.wreck_rate
         if step.name == self.cluster.sharing_trial:
             self.listener(Shares(file="file", why_not_twice=self.cluster.why_not_twice, within_s=0))
         self.steps += [Finish()] * is_broken
-        return self.listener(Done(suspects=suspects_in(step.name), is_serialized=False, is_broken=is_broken))
+        return self.listener(TrialDone(suspects=suspects_in(step.name), is_serialized=False, is_broken=is_broken))
 
 
 def suspects_in(name):
     symptom, cause = Symptom(kind="lost", title="Lost."), Cause(name)
     if name in QUESTIONS:
         symptom = Symptom(kind="doubled", title="More.", doubt="?", is_question=True, choices=[QUESTIONS[name]])
-    suspect = Suspect(name=name, request="r", fault=table_of(CRASH), symptom=symptom, cause=cause, key=cause)
+    suspect = Suspect(name=name, request="r", fault=table_of(CRASH), symptom=symptom, cause=cause, key=AcceptKey(name))
     return [suspect] if name in BUGS or name in QUESTIONS else []
 
 
@@ -228,7 +237,7 @@ def test_the_plan_makes_way_if_a_third_instance_never_works(monkeypatch):
     def start(job, listener):
         instance = FakeCluster.start(cluster, job, listener)
         if sum(not each.has_ended for each in cluster.instances) > 2:
-            instance.steps[1] = instance.steps[2] = Up(exit_count=100)
+            instance.steps[1] = instance.steps[2] = ScenarioPassed(exit_count=100)
         return instance
 
     cluster, disk = FakeCluster(0), FakeDisk()
@@ -239,7 +248,7 @@ def test_the_plan_makes_way_if_a_third_instance_never_works(monkeypatch):
 
 
 def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
-    monkeypatch.setattr(schedule, "OVERTIME_S", 0)
+    monkeypatch.setattr(stop_rule, "OVERTIME_S", 0)
     monkeypatch.setattr(FakeInstance, "send", lambda *_: None)
     cluster, disk = FakeCluster(0), FakeDisk()
     cluster.failure_rate = 0
@@ -248,7 +257,7 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
 
 
 def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):
-    monkeypatch.setattr(schedule, "LAST_MINUTE", 0)
+    monkeypatch.setattr(stop_rule, "MAX_TOTAL_MINUTES_WITH_BUG", 0)
     cluster, disk = FakeCluster(0), FakeDisk()
     cluster.threads, cluster.failure_rate, cluster.wreck_rate, cluster.sharing_trial = 4, 0, 0, ""
     run_search(cluster, disk, workers=2)

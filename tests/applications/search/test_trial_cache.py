@@ -12,11 +12,11 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.more_references import TrialCache
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.records.trials import ProcessName
-from chaosctl.applications.search.instance import Adopt, Done, Finish, Try
-from chaosctl.applications.search.instances import InstanceEnded, LocalInstance, job_for
+from chaosctl.applications.records.warm_up import ProcessName
+from chaosctl.applications.search.local_instance import LocalInstance
 from chaosctl.applications.search.pool import WorkerPool
-from chaosctl.applications.search.worker import TrialResult, Worker
+from chaosctl.applications.search.protocol import Finish, InstanceEnded, RunTrial, TrialDone, UseTrialCache, job_for
+from chaosctl.applications.search.worker import Duty, TrialResult, Worker
 from tests.applications.oracle.recordings import table_of
 from tests.applications.search.till import TILL, write_till
 
@@ -36,10 +36,10 @@ def run_trials(cache):
     """Return how often a new instance restarts its programs, its reference and judgements, and its cache."""
     reports = SimpleQueue()
     instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
-    for order in (Adopt(cache), *(Try(name, fault, set()) for name, fault in TRIALS.items()), Finish()):
+    for order in (UseTrialCache(cache), *(RunTrial(name, fault, set()) for name, fault in TRIALS.items()), Finish()):
         instance.send(order)
     while not isinstance(report := reports.get(), InstanceEnded):
-        if isinstance(report, Done):
+        if isinstance(report, TrialDone):
             cache = report.cache
     assert not report.failure
     recording = read_run(Path(report.folder)).recording
@@ -71,14 +71,14 @@ def test_the_instance_for_suspects_gets_what_all_others_have_learned_once():
     names = frozenset([ProcessName("POST /pay", "orders", "worker", 0)])
     ticks = frozenset([MessageKind("api", "db", "INSERT errors")])
     workers = [
-        Worker(repeats=False, results=[TrialResult(None, Done(suspects=[], is_serialized=False, cache=cache))])
+        Worker(Duty.PLAN, results=[TrialResult(None, TrialDone(suspects=[], is_serialized=False, cache=cache))])
         for cache in (TrialCache(process_names=names), TrialCache(no_ticks=ticks))
     ]
-    repeater, orders = Worker(repeats=True, is_warm=True), []
+    repeater, orders = Worker(Duty.REPEAT, is_admitted=True), []
     repeater.instance = SimpleNamespace(send=orders.append)
     pool = WorkerPool(None, None, 2, SimpleNamespace(earlier_workers=lambda: [*workers, repeater]))
 
     pool.share_trial_cache()
     pool.share_trial_cache()
 
-    assert orders == [Adopt(TrialCache(names, ticks))]
+    assert orders == [UseTrialCache(TrialCache(names, ticks))]

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.applications.search.instances import InstanceEnded, unpack
+from chaosctl.applications.search.archives import unpack
+from chaosctl.applications.search.protocol import InstanceEnded
 from chaosctl.support.errors import RunError
 
 

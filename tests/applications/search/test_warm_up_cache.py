@@ -8,8 +8,8 @@ import pytest
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.execution.warm_up import WarmUpCache
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.search.instance import Finish, Learn, Up
-from chaosctl.applications.search.instances import InstanceEnded, LocalInstance, job_for
+from chaosctl.applications.search.local_instance import LocalInstance
+from chaosctl.applications.search.protocol import Finish, InstanceEnded, ReadyForTrials, UseWarmUpCache, job_for
 from tests.applications.search.till import write_till
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]
@@ -20,10 +20,10 @@ def warm_up(known, poll):
     write_till(POLL=poll)
     reports = SimpleQueue()
     instance = LocalInstance(job_for(Path("till.toml"), [], task="trials", name="till", results="results"), reports.put)
-    instance.send(Learn(known))
+    instance.send(UseWarmUpCache(known))
     instance.send(Finish())
     while not isinstance(report := reports.get(), InstanceEnded):
-        if isinstance(report, Up):
+        if isinstance(report, ReadyForTrials):
             cache = report.cache
     assert not report.failure
     return judge_trials(read_run(Path(report.folder)).recording, [])[0], cache

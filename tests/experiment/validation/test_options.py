@@ -3,6 +3,7 @@
 import pytest
 
 from chaosctl.experiment.load import load
+from chaosctl.experiment.timeout_advice import TimeoutAdvice
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS, load_pattern
@@ -53,7 +54,8 @@ def test_an_override_of_the_option_itself_is_never_dropped():
 
 def test_advice_on_timeouts_names_no_option_that_the_file_may_not_set():
     slow_promises = 'network.links=[{ message = "promise", latency = "200ms" }]'
-    advice = Timeouts(load_with("paxos", overrides=[slow_promises]), load_pattern("paxos")).advice
+    experiment, pattern = load_with("paxos", overrides=[slow_promises]), load_pattern("paxos")
+    advice = TimeoutAdvice(experiment, pattern, Timeouts(experiment, pattern)).text
     assert "retry" in advice
     assert "request_timeout" not in advice
 

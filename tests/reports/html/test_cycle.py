@@ -12,7 +12,7 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from chaosctl.analysis.importing.formats import import_history
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.reports.html.page import drawing_of
 from tests.analysis.checks.planted import PLANTED_ANOMALIES
 from tests.analysis.checks.txn_stores import parse_history

@@ -171,7 +171,7 @@ def test_a_line_of_the_timeline_or_an_operation_draws_its_part(open_page, store)
 
 
 def test_beyond_its_bound_a_page_names_a_command_that_shows_the_rest(open_page, store, monkeypatch):
-    monkeypatch.setattr(log, "MAX_RECORDS", 40)
+    monkeypatch.setattr(log, "MAX_ROWS", 40)
     run = store(with_many_writes(200))
     browser = open_page(run)
 

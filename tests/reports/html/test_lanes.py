@@ -6,7 +6,7 @@ Histories are built with `RecordingBuilder` (tests/analysis/checks/recording_bui
 
 import xml.etree.ElementTree as ET
 
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.reports.html.lanes import MAX_OPERATIONS, draw, picture_of
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 

@@ -9,7 +9,8 @@ from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.states import states_at
-from chaosctl.reports.sequence.threads import TracedMessage, entries_between
+from chaosctl.reports.sequence.threads import TracedMessage
+from chaosctl.reports.sequence.tracing import entries_between
 from chaosctl.reports.timeline.facts import facts_of
 from chaosctl.support.units import END_OF_TIME
 from tests.conftest import plan_of

@@ -7,7 +7,7 @@ import pytest
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.patterns import PATTERNS, load_pattern
-from chaosctl.reports.sequence import threads
+from chaosctl.reports.sequence import tracing
 from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow, StepRank
@@ -293,7 +293,7 @@ faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "50ms", durati
 @pytest.mark.conformance
 def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simulated, monkeypatch):
     """Without a rate, something arrives in every instant in which a timer fires."""
-    monkeypatch.setattr(threads, "MAX_ROWS", 4000)
+    monkeypatch.setattr(tracing, "ENTRIES_BEFORE_SKIPPING", 4000)
     lines = rows_as_text(simulated(BUSY_SHOP))
     order = next(match[1] for line in lines if (match := re.match(r"n.>!n. \w+, order (\d+) \([45] times", line)))
     after = lines[lines.index("The partition heals") :]

@@ -230,7 +230,7 @@ def test_checks_with_final_reads_decide_on_the_other_reads_and_say_so(workload, 
 def test_a_seed_that_may_hide_a_bug_does_not_count_as_one_without(seed_verdict, is_suspected, is_clean):
     search = search_of(ids_file(), workers=2)
     seed = SeedResult(seed=7, verdict=seed_verdict, as_expected=False, why="Its reason.", is_suspected=is_suspected)
-    search.seeds.sweep.add(7, seed)
+    search.swarm.sweep.add(7, seed)
 
     result = result_once(search, lambda: 2 in search.finished)
 

@@ -17,9 +17,10 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.runner.search_runs import record_in_memory
 from chaosctl.search.schedules import FaultDurations, faults_at, reached_sites, with_schedule
 from chaosctl.search.verify import Verification
-from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo, _way_back
-from chaosctl.search.verify.observations import Reads
+from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo
+from chaosctl.search.verify.judge import Reads
 from chaosctl.search.verify.scope import Bounds
+from chaosctl.search.verify.states import way_back
 from tests.search.verify.conftest import verify, write_toy
 
 TOY = """
@@ -152,15 +153,22 @@ class _SearchForRun(ExhaustiveSearch):
 
     def finds(self, run, crashed):
         self._run, self._crashed, self._is_found = run, Counter(crashed), False
+        self._invariants = None
+        assert self._is_on_the_way(self._first_state())
         return any(self._is_found for _ in self.run(None))
 
     def _violated_in(self, _state):
         yield
         return frozenset()
 
-    def _add(self, level, state):
+    def _successors(self, state):
+        successors = yield from super()._successors(state)
+        return [each for each in successors if self._is_on_the_way(each)]
+
+    def _is_on_the_way(self, state):
+        """Return whether a state is a beginning of the run, and note if it is the whole run."""
         entries, crashed = [[] for _ in self._nodes], Counter()
-        for move, _ in reversed(list(_way_back(state))):
+        for move, _ in reversed(list(way_back(state))):
             for kind, name, body in move.effect[1]:
                 crashed[self._nodes[move.mover]] += kind == "crash"
                 if kind == "event":
@@ -168,5 +176,4 @@ class _SearchForRun(ExhaustiveSearch):
         run = tuple(map(tuple, entries))
         self._is_found |= run == self._run and +crashed == self._crashed
         is_beginning = all(part == whole[: len(part)] for part, whole in zip(run, self._run, strict=True))
-        if is_beginning and crashed <= self._crashed:
-            super()._add(level, state)
+        return is_beginning and crashed <= self._crashed

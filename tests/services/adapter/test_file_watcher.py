@@ -18,7 +18,7 @@ import json, os, subprocess, sys
 from pathlib import Path
 from chaosctl.node.host import ArmedPoint
 from chaosctl.services.adapter.file_watcher import FileWatcher
-from chaosctl.services.adapter.guard import ProcessGuard
+from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.linux.file_steps import STEP_CALLS
 from chaosctl.services.linux.slow_disk import SlowDisk
 
@@ -29,9 +29,9 @@ def send(report):
 
 armed = [ArmedPoint(name, int(sys.argv[3]), "crash") for name in sys.argv[2:3]]
 files = FileWatcher(Path("data"), armed, send, is_restart=False)
-guard = ProcessGuard(None, SlowDisk(STEP_CALLS, print), print, sys.exit, [files])
+dispatcher = CallDispatcher(sys.exit, disk=SlowDisk(STEP_CALLS, print), interceptors=[files])
 code = "import mmap, threading, time; from os import *; " + sys.argv[1]
-program = guard.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", code]))
+program = dispatcher.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", code]))
 program.wait()
 """
 

@@ -147,7 +147,7 @@ async def test_the_event_of_a_finished_commit_is_sent_after_a_crash(server, role
     async with start_node(server, disk, role) as node:
         await prepare(node.database, "finished", 2, gid)
         # The node crashes after COMMIT PREPARED, but before it sends the event.
-        await node.database._intent_log.record("committed", gid, lambda: node.emit("committed"))
+        await node.database._two_phase._intent_log.record("committed", gid, lambda: node.emit("committed"))
         commit_on_server = partial(node.database.dialect.finish, commits=True)
         await node.database._finisher_pool.call_until_answered(commit_on_server, gid)
         assert node.sent_events() == []
@@ -162,7 +162,7 @@ async def test_the_event_of_an_unfinished_commit_is_discarded(server, role, gid)
     async with start_node(server, disk, role) as node:
         await prepare(node.database, "unfinished", 2, gid)
         # The node crashes after it has logged the event, but before COMMIT PREPARED.
-        await node.database._intent_log.record("committed", gid, lambda: node.emit("committed"))
+        await node.database._two_phase._intent_log.record("committed", gid, lambda: node.emit("committed"))
 
     async with start_node(server, disk, role, incarnation=1) as node:
         assert node.sent_events() == []
@@ -246,8 +246,8 @@ async def test_a_disconnect_fails_new_transactions_and_delays_decisions(server, 
         await trio.sleep(SHORT_WAIT_S)
         node.link.heal()
         with trio.fail_after(HANG_TIMEOUT_S):
-            while node.database._busy_gids:
-                await node.database._busy_gids[gid].wait()
+            while node.database._two_phase._busy_gids:
+                await node.database._two_phase._busy_gids[gid].wait()
         assert (await read(node.database, "decided-late"), await read(node.database, "written-while-cut")) == (1, 1)
 
 

@@ -52,7 +52,7 @@ def test_the_shop_has_the_services_order_and_links_of_its_compose_file():
     experiment = load_file(SHOP / "compose.toml", catalogue(), ["system.environment.COMPOSE_PROFILES=outbox"])
     system = experiment.system
 
-    assert system.servers() == {"db": "postgresql", "broker": "redis"}
+    assert system.backing_server_nodes() == {"db": "postgresql", "broker": "redis"}
     assert system.services["api"].ready == "http://{listen:8080}"
     assert system.services_in_start_order() == [["db", "broker"], ["migrate"], ["api", "worker", "relay"]]
     assert system.replicas()["api"] == ["api-1", "api-2"]
@@ -146,7 +146,7 @@ def test_the_file_can_overrule_each_guess():
     overrides = ['system.services.cache.kind=""', "system.services.db.kind=mariadb", "system.services.init.once=false"]
     system = load_project(services, *overrides, 'system.skip=["all_"]').system
 
-    assert system.servers() == {"db": "mariadb"}
+    assert system.backing_server_nodes() == {"db": "mariadb"}
     assert system.node_names() == ["api", "cache", "db", "init"]
 
 

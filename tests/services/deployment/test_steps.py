@@ -115,7 +115,7 @@ def test_a_hold_that_meets_no_sync_is_not_tried_and_casts_no_doubt():
 @pytest.mark.processes
 @pytest.mark.conformance
 def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
-    for module in ("adapter.instructions", "deployment.steps", "deployment.subject"):
+    for module in ("adapter.instructions", "deployment.step_fitting", "deployment.subject"):
         monkeypatch.setattr(f"chaosctl.services.{module}.can_filter", lambda: False)
     finished = run(STORE, "none", *ONLY_CRASHES)
     assert ends_as(finished.verdict, "pass"), finished.verdict.why

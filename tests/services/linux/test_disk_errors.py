@@ -13,14 +13,14 @@ FAILING_DISK = """
 import subprocess, sys
 from pathlib import Path
 from chaosctl.node.messages import Disk
-from chaosctl.services.adapter.guard import ProcessGuard
+from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.linux.disk_errors import FAILING_CALLS, DiskErrors
 from chaosctl.services.linux.slow_disk import SlowDisk
 
 errors = DiskErrors(Path("data"), lambda: print("effect", flush=True))
-guard = ProcessGuard(None, SlowDisk(FAILING_CALLS, print), print, sys.exit, [errors])
+dispatcher = CallDispatcher(sys.exit, disk=SlowDisk(FAILING_CALLS, print), interceptors=[errors])
 errors.set_fault(Disk(**{sys.argv[1]: True}))
-guard.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", *sys.argv[2:]])).wait()
+dispatcher.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", *sys.argv[2:]])).wait()
 """
 
 PROGRAM = """

@@ -16,18 +16,18 @@ pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_filter(), reason
 STALLED_DISK = """
 import os, queue, signal, subprocess, sys, time
 from pathlib import Path
-from chaosctl.services.adapter.guard import ProcessGuard
+from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.linux.slow_disk import DISK_CALLS, SlowDisk
 from chaosctl.support.process_tree import signal_tree
 
 effects = queue.SimpleQueue()
 disk = SlowDisk(DISK_CALLS, lambda: effects.put(None))
-guard = ProcessGuard(None, disk, print, sys.exit)
+dispatcher = CallDispatcher(sys.exit, disk=disk)
 
 def start(code, delay_s=3600):
     disk.set_delay(delay_s)
     opening = "from os import *; import mmap; file = open('file', O_RDWR | O_CREAT); write(file, b'a'); "
-    return guard.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", opening + code]))
+    return dispatcher.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", opening + code]))
 """
 
 SYNCS = [

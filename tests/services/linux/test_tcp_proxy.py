@@ -22,7 +22,7 @@ from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.network.network import Network
 from chaosctl.services.linux.addresses import split_address
-from chaosctl.services.linux.carrier import PortMapping, Run
+from chaosctl.services.linux.carrier import PortMapping, RunContext
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.linux.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
 from chaosctl.services.linux.tcp_proxy import HOST, TcpProxy
@@ -91,7 +91,7 @@ async def proxied_cluster(labeller=None):
         port = proxy.port_mappings["n2", 80]
         (listener,) = await trio.open_tcp_listeners(split_address(port.inside).port, host=HOST)
         async with listener, trio.open_nursery() as nursery:
-            nursery.start_soon(proxy.carry, Run(network, clock, root_pids, report, labeller))
+            nursery.start_soon(proxy.carry, RunContext(network, clock, root_pids, report, labeller))
             yield Cluster(network, clock, reports, port, listener)
             nursery.cancel_scope.cancel()
 
@@ -296,7 +296,7 @@ async def test_a_half_open_connection_is_reset_only_for_bytes_or_keep_alive(next
         client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, next_step == "keeps-alive")
         await server.send_all(b"hello")
         await receive(client, 5)
-        cluster.network.add_effect(Effect(traffic_from("n1"), forgets=True))
+        cluster.network.add_effect(Effect(traffic_from("n1"), is_half_open=True))
         assert await receive(server) == Received(b"", "reset")
         if next_step == "sends":
             await assert_silent(client)

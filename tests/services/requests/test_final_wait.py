@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.analysis.history.effects import Reading
-from chaosctl.services.requests.application import FinalWait
+from chaosctl.services.requests.final_wait import FinalWait
 from chaosctl.support.units import NS_PER_S
 
 
@@ -21,7 +21,7 @@ from chaosctl.support.units import NS_PER_S
 )
 def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplete, deadline, expected):
     """`pending` gives the length of the queue at each second. `expected` is when and why the wait ends."""
-    wait = FinalWait(0, settle_ns=5 * NS_PER_S, timeout_ns=30 * NS_PER_S, deadline_ns=deadline * NS_PER_S)
+    wait = FinalWait(0, settle_ns=5 * NS_PER_S, timeout_ns=30 * NS_PER_S, allowed_ns=deadline * NS_PER_S)
     for now in range(200):
         reading = Reading(pending={"queue": pending(now)} if pending else {})
         ending = wait.add_reading(reading, incomplete, now * NS_PER_S)
@@ -33,7 +33,7 @@ def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplet
 @pytest.mark.parametrize(("incomplete", "stall", "overtime"), [(1, 1, 3), (1, 100, 30), (0, 1, 0)])
 def test_the_final_wait_makes_up_for_a_busy_machine_before_it_calls_an_effect_lost(incomplete, stall, overtime):
     """A stall costs three times its length."""
-    wait = FinalWait(0, settle_ns=5 * NS_PER_S, timeout_ns=30 * NS_PER_S, deadline_ns=0)
+    wait = FinalWait(0, settle_ns=5 * NS_PER_S, timeout_ns=30 * NS_PER_S, allowed_ns=0)
     idle = Reading(pending={"queue": 0})
     end = next(
         now for now in range(200) if wait.add_reading(idle, incomplete, now * NS_PER_S, [(NS_PER_S, stall * NS_PER_S)])

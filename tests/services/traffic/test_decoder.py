@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 from chaosctl.services.traffic import sql
 from chaosctl.services.traffic.decoder import Decoder
 from chaosctl.services.traffic.ids import MAX_FOLLOWED_IDS, FollowedIds
+from chaosctl.services.traffic.sql_transactions import TransactionTracker
 from chaosctl.services.traffic.stream import MAX_TABLE_ENTRIES, Frame
 from chaosctl.services.traffic.tls import TlsFilter
 from tests.services.traffic import wire
@@ -313,7 +314,7 @@ def test_a_request_has_the_start_of_its_body(rest: bytes, body: bytes) -> None:
     ],
 )
 def test_both_phases_of_a_branch_are_lasting_steps_of_one_exchange(queries: str, lasting: str) -> None:
-    tracker, dialect = sql.TransactionTracker(), sql.MARIADB if "XA" in queries else sql.POSTGRESQL
+    tracker, dialect = TransactionTracker(), sql.MARIADB if "XA" in queries else sql.POSTGRESQL
     meanings = [tracker.execute(sql.scan(query.encode(), dialect)) for query in queries.split("|")]
     assert [each.label for each in meanings if each.commits] == lasting.split("|")
     assert len({each.exchange for each in meanings if each.commits}) == 1

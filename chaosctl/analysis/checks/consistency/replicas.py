@@ -30,7 +30,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.storage import Replaced
 from chaosctl.analysis.history.events import events_of, json_key, was_emitted
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.registers import encoded_siblings, final_values, surviving_writes
+from chaosctl.analysis.history.registers import encoded_siblings, final_values, with_ancestors
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, passed, violated
 
@@ -212,7 +212,7 @@ def _find_lost_writes(recording: Recording) -> Iterator[_Loss]:
     for all three writes. A concurrent write of 4 must still be there as a sibling.
     """
     final_by_key = final_values(recording)
-    surviving = surviving_writes(final_by_key, events_of(recording, Replaced))
+    surviving = with_ancestors(final_by_key, events_of(recording, Replaced))
     for write in successful_calls(recording, "write"):
         key, value = write.invoked.value
         if str(key) in final_by_key and (str(key), json_key(value)) not in surviving:

@@ -1,7 +1,7 @@
 """The check `set-full`, for a grow-only set and for broadcast, which is a set of messages.
 
 An element is *known* once its add was acknowledged or a read returned it. A later read without it is *stale*, which is
-allowed. If a node's final read lacks the element, it is *lost*:
+allowed. If a node's final read lacks the element, it is *lost*, or *undone* if its add was never acknowledged:
 
     add 1: ok    add 2: ok    read [2]: stale    final read [2]: 1 is lost
 
@@ -11,6 +11,7 @@ unknown elements. It also measures for how long reads were stale.
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -123,7 +124,7 @@ def _repeats(elements: list[object]) -> Iterator[object]:
         seen.add(_element_key(element))
 
 
-# Final reads: no lost element.
+# Final reads: no missing element.
 
 
 @dataclass(slots=True)
@@ -155,6 +156,11 @@ class _KnownElement:
     def is_in(self, read: Call) -> bool:
         return self.key in _elements_of(read.result)
 
+    def calls_that_show_it(self, reads: list[Call]) -> list[Call]:
+        """Return its add if that was acknowledged, and then the reads that returned it."""
+        with_it = [read for read in reads if self.is_in(read)]
+        return [self.add, *with_it] if self.is_acknowledged else with_it
+
 
 _Known = dict[ElementKey, _KnownElement]
 
@@ -185,32 +191,33 @@ def _known_elements(adds: list[Call], reads: list[Call], unread: set[str]) -> _K
 def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], finals: list[Call]) -> CheckResult:
     """Decide whether every final read has every known element.
 
-    A lost element makes the result overdue. Without a loss, the result is still unknown if a node answered no final
+    A missing element makes the result overdue. Without one, the result is still unknown if a node answered no final
     read, or if a final read lacks an element that may have been added only after that read.
     """
-    lost: _Known = {}
+    missing: _Known = {}
     maybe_late: list[tuple[ElementKey, Call]] = []
     for read in finals:
         for key in known.keys() - _elements_of(read.result):
             # A final read must have every acknowledged element. An add without an answer may take effect at any time,
             # so its element is required only if another read had returned it before the final read began.
             if known[key].is_acknowledged or known[key].since_ns < read.invoked.time:
-                lost[key] = known[key]
+                missing[key] = known[key]
             else:
                 maybe_late.append((key, read))
 
-    acknowledged = [element for element in lost.values() if element.is_acknowledged]
-    counts = {"elements": len(known), "lost": len(acknowledged), **_staleness_counts(known, reads)}
-    if len(acknowledged) < len(lost):
-        counts["unacknowledged"] = len(lost) - len(acknowledged)
+    lost = [element for element in missing.values() if element.is_acknowledged]
+    undone = [element for element in missing.values() if not element.is_acknowledged]
+    counts = {"elements": len(known), "lost": len(lost), **_staleness_counts(known, reads)}
+    if undone:
+        counts["unacknowledged"] = len(undone)
 
-    if lost:
-        example = min(acknowledged or lost.values(), key=lambda element: element.since_ns)
+    if missing:
+        example = min(lost or undone, key=lambda element: element.since_ns)
         finals_without_it = [read for read in finals if not example.is_in(read)]
-        story, evidence = _explain_loss(recording, example, reads, finals_without_it)
-        losses = _losses_text(example.noun, known=len(known), lost=len(lost), acknowledged=len(acknowledged))
-        finding = violated(f"{losses} {story}", *evidence, **counts)
-        finding = replace(finding, tells_loss=bool(acknowledged))
+        story, evidence = _explain_missing(recording, example, reads, finals_without_it)
+        total = _missing_text(example.noun, known=len(known), lost=len(lost), undone=len(undone))
+        finding = violated(f"{total} {story}", *evidence, **counts)
+        finding = replace(finding, tells_loss=bool(lost))
         return overdue_in_final_read(recording, finals_without_it[-1], example.since_ns, finding)
     if unread := unread_nodes(recording, finals):
         return too_few_final_reads(recording, why_unread(unread), **counts)
@@ -236,71 +243,83 @@ def _staleness_counts(known: _Known, reads: list[Call]) -> dict[str, int]:
             expected.add(not_yet_known.pop().key)
         stale_until_ns |= dict.fromkeys(expected - _elements_of(read.result), read.invoked.time)
 
-    # For how long each element was stale, in ascending order. An element that no read lacked counts with 0.
-    stable_ns = [0] * (len(known) - len(stale_until_ns))
-    stable_ns += sorted(until_ns - known[key].since_ns for key, until_ns in stale_until_ns.items())
+    # An element that no read lacked counts with 0.
+    stale_for_ns = [0] * (len(known) - len(stale_until_ns))
+    stale_for_ns += sorted(until_ns - known[key].since_ns for key, until_ns in stale_until_ns.items())
     counts = {"stale": len(stale_until_ns)}
     for name, quantile in QUANTILES:
         position = min(int(quantile * len(known)), len(known) - 1)
-        counts[f"stable_ms_{name}"] = stable_ns[position] // NS_PER_MS
+        counts[f"stable_ms_{name}"] = stale_for_ns[position] // NS_PER_MS
     return counts
 
 
-# The report of a loss.
+# The report of a missing element.
 
 
-def _losses_text(noun: str, *, known: int, lost: int, acknowledged: int) -> str:
-    """Say how many elements are lost. If some of them were `acknowledged`, count only those."""
-    if acknowledged == lost:
+def _missing_text(noun: str, *, known: int, lost: int, undone: int) -> str:
+    """Say how many elements are lost, or else how many are undone."""
+    if not undone:
         subject = f"{lost} of {count_text(known, noun)}"
-    elif acknowledged:
-        subject = count_text(acknowledged, f"acknowledged {noun}")
+    elif lost:
+        subject = count_text(lost, f"acknowledged {noun}")
     else:
-        subject = f"{count_text(lost, noun)} that a read had shown"
-    count = acknowledged or lost
+        subject = f"{count_text(undone, noun)} that a read had shown"
+    count = lost or undone
     verb = "are" if count > 1 else "is"
     return f"{subject} {verb} missing from final reads."
 
 
-def _explain_loss(
+def _explain_missing(
     recording: Recording, element: _KnownElement, reads: list[Call], finals_without_it: list[Call]
 ) -> tuple[str, list[Evidence]]:
-    """Return the reason and the evidence for one lost element: where it showed, and which final read lacks it."""
+    """Return the reason and the evidence for one element: where it showed, and which final read lacks it."""
     name = element.name
-    calls_with_it = [read for read in reads if element.is_in(read)]
-    if element.is_acknowledged:
-        first = element.add
-        calls_with_it.insert(0, first)
-    else:
-        first = min(calls_with_it, key=lambda read: read.last.time)
-    first_by_node: dict[str, Call] = {}
-    for call in calls_with_it:
-        first_by_node.setdefault(call.last.node, call)
+    showing = element.calls_that_show_it(reads)
+    known_by = element.add if element.is_acknowledged else min(showing, key=lambda read: read.last.time)
+    evidence = [element.evidence_from(known_by)]
 
     # A node that once had the element makes the best example.
-    final_read = next((read for read in finals_without_it if read.last.node in first_by_node), finals_without_it[0])
+    gone = _find_disappearance(element, showing, reads, finals_without_it)
+    final_read = gone.final_read if gone else finals_without_it[0]
     node = responder_name(final_read)
     absence = operation_evidence(final_read.last, f"{node} returned its final read without {name}")
-    evidence = [element.evidence_from(first)]
-    first_at_node = first_by_node.get(final_read.last.node)
-    if first_at_node is None:
+    if gone is None:
         return f"{node} never returned {name}.", [*evidence, absence]
 
-    if first_at_node is not first:
-        evidence.append(element.evidence_from(first_at_node))
-
-    # The node lost the element between the last call that showed the element there, and the next read.
-    at_node = [read for read in reads if read.last.node == final_read.last.node]
-    with_it_at_node = filter(element.is_in, at_node)
-    last_seen = max(with_it_at_node, key=lambda read: read.last.time, default=first_at_node)
-    first_miss = next((read for read in at_node if read.invoked.time > last_seen.last.time), final_read)
-    evidence += _crash_evidence(recording, node, last_seen.invoked.time, first_miss.last.time)
-    if not first_miss.invoked.final:
-        evidence.append(operation_evidence(first_miss.last, f"{node} returned no {name} from here on"))
+    if gone.first_with_it is not known_by:
+        evidence.append(element.evidence_from(gone.first_with_it))
+    evidence += _crash_evidence(recording, node, gone.last_with_it.invoked.time, gone.next_read.last.time)
+    if not gone.next_read.invoked.final:
+        evidence.append(operation_evidence(gone.next_read.last, f"{node} returned no {name} from here on"))
     evidence.append(absence)
     if element.is_acknowledged:
         return f"{node} lost {name}.", evidence
     return f"Dirty read: {name} was read, but never acknowledged, and later undone.", evidence
+
+
+class _Disappearance(NamedTuple):
+    """Four calls at one node, which need not all differ. The first two show an element, and the last two lack it."""
+
+    first_with_it: Call
+    last_with_it: Call
+    next_read: Call
+    final_read: Call
+
+
+def _find_disappearance(
+    element: _KnownElement, showing: list[Call], reads: list[Call], finals_without_it: list[Call]
+) -> _Disappearance | None:
+    """Find a node that answered one of the calls `showing` the element, and lacks it in a final read."""
+    for final_read in finals_without_it:
+        node = final_read.last.node
+        first_with_it = next((call for call in showing if call.last.node == node), None)
+        if first_with_it is None:
+            continue
+        own_reads = [read for read in reads if read.last.node == node]
+        last_with_it = max(filter(element.is_in, own_reads), key=lambda read: read.last.time, default=first_with_it)
+        next_read = next((read for read in own_reads if read.invoked.time > last_with_it.last.time), final_read)
+        return _Disappearance(first_with_it, last_with_it, next_read, final_read)
+    return None
 
 
 def _crash_evidence(recording: Recording, node: str, after_ns: int, before_ns: int) -> list[Evidence]:

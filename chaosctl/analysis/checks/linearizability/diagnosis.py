@@ -14,7 +14,7 @@ The search only says that no valid order exists. For this history of a register,
 - The *blamed* operation is the one whose answer is most likely wrong: the read. Its only valid answer is 2.
 - An *overwrite* proves that the blamed operation saw a stale value: `write 2` had replaced 1 before the read began.
 
-A *step* (`ObjectOperation`) is an operation as the search sees it, and `calls[step.number]` is the same operation in
+An `ObjectOperation` is an operation as the search sees it, and `calls[operation.number]` is the same operation in
 the history. A *row* is a position in the history. A *cas* is a compare-and-set: it finds one value and stores another.
 """
 
@@ -54,10 +54,10 @@ MAX_CONFIGURATIONS_PER_SUSPECT = 30_000
 
 
 def explain_violation(
-    key: Hashable, calls: list[Call], steps: list[ObjectOperation], model: Model, result: LinearizationResult
+    key: Hashable, calls: list[Call], operations: list[ObjectOperation], model: Model, result: LinearizationResult
 ) -> CheckResult:
-    """Return the failed check for one object. `result` is the search result for all of its `steps`."""
-    diagnosis = _Diagnosis(steps, model, result)
+    """Return the failed check for one object. `result` is the search result for all of its `operations`."""
+    diagnosis = _Diagnosis(operations, model, result)
     blamed = diagnosis.blamed
     why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
     evidence = [_call_evidence(key, calls[number], diagnosis.end_row) for number in diagnosis.numbers_to_show()]
@@ -75,17 +75,17 @@ class _Overwrite(NamedTuple):
 class _Diagnosis:
     """What went wrong in the history of one object. The module's docstring explains the attributes' terms."""
 
-    def __init__(self, steps: list[ObjectOperation], model: Model, result: LinearizationResult) -> None:
+    def __init__(self, operations: list[ObjectOperation], model: Model, result: LinearizationResult) -> None:
         self.model = model
-        self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
-        answered = [step for step in self.invalid_prefix if step.return_row is not None]
-        self.last_answered = max(answered, key=lambda step: step.end_row)
+        self.invalid_prefix = shortest_invalid_prefix(operations, model, result)
+        answered = [each for each in self.invalid_prefix if each.return_row is not None]
+        self.last_answered = max(answered, key=lambda each: each.end_row)
         self.end_row = self.last_answered.end_row
 
         # The prefix is the shortest invalid one, so it has a valid order if we cut it one row before its last answer.
         self.valid_order = linearization_of(prefix_until(self.invalid_prefix, model, self.end_row - 1), model)
         self.involved = shrink(self.invalid_prefix, model, self.last_answered)
-        self.blamed = _blame(steps, self.involved, model, self.last_answered)
+        self.blamed = _blame(operations, self.involved, model, self.last_answered)
         self.valid_answers = valid_answers(self.invalid_prefix, model, self.blamed, self.valid_order)
         self.overwrite = _overwrite_before(self.invalid_prefix, model, self.blamed)
 
@@ -98,7 +98,7 @@ class _Diagnosis:
             model=type(self.model).__name__,
             until=self.end_row,
             stuck=invocation_rows[self.blamed.number],
-            involved=[invocation_rows[step.number] for step in self.involved],
+            involved=[invocation_rows[each.number] for each in self.involved],
             order=[
                 LinearizationStep(operation=invocation_rows[number], state=_state_text(state))
                 for number, state in self.valid_order
@@ -108,7 +108,7 @@ class _Diagnosis:
         )
 
     def numbers_to_show(self) -> list[int]:
-        """Return the numbers of the most relevant steps, each once, in order of invocation."""
+        """Return the numbers of the most relevant operations, each once, in order of invocation."""
         by_relevance: list[ObjectOperation | None] = [self.blamed, self.last_answered]
         if self.overwrite:
             by_relevance += [self.overwrite.witness, self._missed_write()]
@@ -117,7 +117,7 @@ class _Diagnosis:
         if not self.overwrite:  # There is no short proof, so show as much of the counterexample as fits.
             by_relevance += reversed(self.involved)
 
-        numbers = [step.number for step in by_relevance if step is not None]
+        numbers = [each.number for each in by_relevance if each is not None]
         distinct = list(dict.fromkeys(numbers))
         return sorted(distinct[:MAX_SHOWN_OPERATIONS])
 
@@ -131,12 +131,12 @@ class _Diagnosis:
 
     def _writer_of(self, value: object) -> ObjectOperation | None:
         """Return the update that produced a state, or None for the initial state."""
-        writers = [step for step in self.invalid_prefix if step.written == value]
+        writers = [each for each in self.invalid_prefix if each.written == value]
         if writers:
             return writers[-1]
 
         # An update such as an append does not name the state that it produces, but the valid order does.
-        updates = {step.number: step for step in self.invalid_prefix if step.f not in self.model.reads}
+        updates = {each.number: each for each in self.invalid_prefix if each.f not in self.model.reads}
         for number, state in self.valid_order:
             if state == value and number in updates:
                 return updates[number]
@@ -147,7 +147,7 @@ class _Diagnosis:
 
 
 def _blame(
-    steps: list[ObjectOperation], involved: Iterable[ObjectOperation], model: Model, last_answered: ObjectOperation
+    operations: list[ObjectOperation], involved: Iterable[ObjectOperation], model: Model, last_answered: ObjectOperation
 ) -> ObjectOperation:
     """Return the operation whose removal leaves the longest valid prefix. This is usually `last_answered`.
 
@@ -156,21 +156,21 @@ def _blame(
     order `write 2`, `write 1`, so the history becomes invalid only with the second read. Yet the whole history is valid
     without the first read, so we blame the first read.
     """
-    reads = [step for step in involved if step.f in model.reads and step.number != last_answered.number]
+    reads = [each for each in involved if each.f in model.reads and each.number != last_answered.number]
     if not reads:
         return last_answered
     suspects = [last_answered, *reads[-MAX_SUSPECT_READS:]]  # On a tie, `max` returns the first.
-    return max(suspects, key=lambda suspect: _valid_returns_without(steps, model, suspect))
+    return max(suspects, key=lambda suspect: _valid_returns_without(operations, model, suspect))
 
 
-def _valid_returns_without(steps: list[ObjectOperation], model: Model, suspect: ObjectOperation) -> int:
-    """Return how many returns have a valid order if one step is left out. A valid history gets the highest score."""
-    others = [step for step in steps if step.number != suspect.number]
+def _valid_returns_without(operations: list[ObjectOperation], model: Model, suspect: ObjectOperation) -> int:
+    """Return how many returns have a valid order without the suspect. A valid history gets the highest score."""
+    others = [each for each in operations if each.number != suspect.number]
     result = search(others, model, MAX_CONFIGURATIONS_PER_SUSPECT)
-    return len(steps) if result.is_linearizable else result.valid_returns
+    return len(operations) if result.is_linearizable else result.valid_returns
 
 
-def _overwrite_before(steps: Sequence[ObjectOperation], model: Model, read: ObjectOperation) -> _Overwrite | None:
+def _overwrite_before(operations: Sequence[ObjectOperation], model: Model, read: ObjectOperation) -> _Overwrite | None:
     """Return proof that the value of `read` was overwritten before it began, or None.
 
     Say that `read` returned 1. The proof works only if 1 was written just once, because then 1 cannot come back after
@@ -179,50 +179,50 @@ def _overwrite_before(steps: Sequence[ObjectOperation], model: Model, read: Obje
     The witness shows that 1 was gone for good.
     """
     value = read.observed
-    if value is NO_VALUE or not _is_unique(value, steps, model):
+    if value is NO_VALUE or not _is_unique(value, operations, model):
         return None
-    others = [step for step in steps if step.number != read.number]
+    others = [each for each in operations if each.number != read.number]
     present_since = _present_since(value, others, model)
 
-    before_read = [step for step in others if step.end_row < read.invocation_row]
-    for step in sorted(before_read, key=lambda step: step.invocation_row, reverse=True):
+    before_read = [each for each in others if each.end_row < read.invocation_row]
+    for operation in sorted(before_read, key=lambda each: each.invocation_row, reverse=True):
         # A cas that found the value must have taken effect after the value was written, no matter when the cas began.
-        is_later = step.invocation_row > present_since or step.observed == value
-        value_after = step.observed if step.written is NO_VALUE else step.written
+        is_later = operation.invocation_row > present_since or operation.observed == value
+        value_after = operation.observed if operation.written is NO_VALUE else operation.written
         if is_later and value_after not in (NO_VALUE, value):
-            return _Overwrite(newer_value=value_after, witness=step)
+            return _Overwrite(newer_value=value_after, witness=operation)
     return None
 
 
-def _is_unique(value: object, steps: Sequence[ObjectOperation], model: Model) -> bool:
+def _is_unique(value: object, operations: Sequence[ObjectOperation], model: Model) -> bool:
     """Return whether a value has exactly one source: one write, or the initial state."""
-    written = [step.written for step in steps if step.f not in model.reads]
+    written = [each.written for each in operations if each.f not in model.reads]
     if NO_VALUE in written:
         return False  # Appends may have made the same value again.
     return [model.initial, *written].count(value) == 1
 
 
-def _present_since(value: object, steps: Sequence[ObjectOperation], model: Model) -> int:
+def _present_since(value: object, operations: Sequence[ObjectOperation], model: Model) -> int:
     """Return the row by which the object had certainly held a unique value, or END_OF_TIME."""
     if value == model.initial:
         return BEFORE_FIRST_ROW
-    witnesses = [step for step in steps if value in (step.observed, step.written)]
-    return min((step.end_row for step in witnesses), default=END_OF_TIME)
+    witnesses = [each for each in operations if value in (each.observed, each.written)]
+    return min((each.end_row for each in witnesses), default=END_OF_TIME)
 
 
 # Wording.
 
 
-def _why_invalid(key: Hashable, call: Call, step: ObjectOperation, overwrite: _Overwrite | None) -> str:
-    operation = call_text(call, key)
+def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrite: _Overwrite | None) -> str:
+    answer = call_text(call, key)
     if overwrite is None:
-        return f"No valid order of the operations explains this answer: {operation}."
+        return f"No valid order of the operations explains this answer: {answer}."
     newer = value_text(overwrite.newer_value)
-    if step.observed is None:
-        return f"{operation}, but {newer} was already written."
+    if operation.observed is None:
+        return f"{answer}, but {newer} was already written."
     # "It" is the value of a read. A cas has two values, so the sentence names the one that it means.
-    stale = value_text(step.observed) if step.f == "cas" else "it"
-    return f"{operation}, but {newer} had already replaced {stale}."
+    stale = value_text(operation.observed) if operation.f == "cas" else "it"
+    return f"{answer}, but {newer} had already replaced {stale}."
 
 
 def _call_evidence(key: Hashable, call: Call, end_row: int) -> Evidence:

@@ -98,16 +98,16 @@ def judge_objects(
     violation that happened earliest, because the report blames the fault that came before the violation.
     """
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
-    steps = {key: steps_of(calls, model) for key, calls in objects.items()}
-    operation_count = sum(map(len, steps.values()))
-    answer_count = sum(_count_compared(objects[key], steps[key], models_by_key[key]) for key in objects)
+    operations = {key: object_operations(calls, model) for key, calls in objects.items()}
+    operation_count = sum(map(len, operations.values()))
+    answer_count = sum(_count_compared(objects[key], operations[key], models_by_key[key]) for key in objects)
 
-    undecided = dict(steps)
+    undecided = dict(operations)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS
     for budget in budgets:
         violations = {}
         for key in list(undecided):
-            result = decide_linearizability(steps[key], models_by_key[key], min(budget, remaining_budget))
+            result = decide_linearizability(operations[key], models_by_key[key], min(budget, remaining_budget))
             remaining_budget = max(0, remaining_budget - result.configurations)
             if result.is_linearizable is False:  # None means that the budget ran out.
                 violations[key] = result
@@ -116,8 +116,8 @@ def judge_objects(
             elif result.is_linearizable:
                 del undecided[key]
         if violations:
-            key = _earliest(violations, steps, models_by_key)
-            return explain_violation(key, objects[key], steps[key], models_by_key[key], violations[key])
+            key = _earliest(violations, operations, models_by_key)
+            return explain_violation(key, objects[key], operations[key], models_by_key[key], violations[key])
 
     if undecided:
         keys = ", ".join(value_text(key) for key in list(undecided)[:MAX_NAMED_KEYS])
@@ -131,14 +131,14 @@ def judge_objects(
 
 def _earliest(
     violations: dict[Hashable, LinearizationResult],
-    steps: dict[Hashable, list[ObjectOperation]],
+    operations: dict[Hashable, list[ObjectOperation]],
     models: Mapping[Hashable, Model],
 ) -> Hashable:
     """Return the key whose history was the first to become invalid."""
 
     def last_row(key: Hashable) -> float:
-        prefix = shortest_invalid_prefix(steps[key], models[key], violations[key])
-        return max(step.end_row for step in prefix if step.return_row is not None)
+        prefix = shortest_invalid_prefix(operations[key], models[key], violations[key])
+        return max(each.end_row for each in prefix if each.return_row is not None)
 
     if len(violations) == 1:  # Spare the searches that `last_row` needs.
         return next(iter(violations))
@@ -148,13 +148,13 @@ def _earliest(
 # The input of the search.
 
 
-def steps_of(calls: list[Call], model: Model) -> list[ObjectOperation]:
-    """Convert the calls of one object to steps. The number of a step is the position of its call in `calls`.
+def object_operations(calls: list[Call], model: Model) -> list[ObjectOperation]:
+    """Return the calls of one object as the search sees them, each numbered by its position in `calls`.
 
     A search needs only the name of each operation, one value, and the rows of the history at which the operation began
     and ended:
 
-        call                  step
+        call                  operation
         write 5, ok           write 5, which took effect between its two rows
         read, ok with 5       read 5: the value of a read is its result
         write 6, timed out    write 6 without an end: it may take effect at any later time, or never
@@ -162,22 +162,22 @@ def steps_of(calls: list[Call], model: Model) -> list[ObjectOperation]:
         read, timed out       none: it changed nothing and showed nothing
     """
     keyed = has_keys(calls, model)
-    steps = []
+    operations = []
     for number, call in enumerate(calls):
         request = call.invoked
         answer = call.completed
         has_result = request.f in model.result_operations
         if answer is not None and answer.type == "ok":
             value = answer.value if has_result else request.value
-            steps.append(
+            operations.append(
                 ObjectOperation(number, request.f, _bare_value(value, keyed=keyed), request.index, answer.index)
             )
         elif call.outcome == "info" and request.f not in model.reads:
             value = _bare_value(request.value, keyed=keyed)
             if has_result:  # A dequeue may have removed a message, but the client never learned which one.
                 value = model.without_answer(value)
-            steps.append(ObjectOperation(number, request.f, value, request.index, return_row=None))
-    return steps
+            operations.append(ObjectOperation(number, request.f, value, request.index, return_row=None))
+    return operations
 
 
 def _bare_value(value: Any, *, keyed: bool) -> Any:
@@ -198,7 +198,7 @@ def _why_nothing_compared(model: Model) -> str:
     return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
 
 
-def _count_compared(calls: list[Call], steps: Sequence[ObjectOperation], model: Model) -> int:
+def _count_compared(calls: list[Call], operations: Sequence[ObjectOperation], model: Model) -> int:
     """Count the answers of one object that could have been wrong.
 
     A history without such answers proves nothing, because even a system that stores nothing would pass.
@@ -219,15 +219,15 @@ def _count_compared(calls: list[Call], steps: Sequence[ObjectOperation], model: 
     first_update_row = min((call.last.index for call in refused), default=END_OF_TIME)
 
     count = 0
-    for step in steps:
-        if step.return_row is None:
+    for operation in operations:
+        if operation.return_row is None:
             continue
-        observed = model.observation(step.f, step.value)
-        follows_update = first_update_row < step.invocation_row  # A row is a position in the history.
+        observed = model.observation(operation.f, operation.value)
+        follows_update = first_update_row < operation.invocation_row  # A row is a position in the history.
         if observed is Reveals.UPDATE or (observed is Reveals.NO_UPDATE and follows_update):
             count += 1
-        if step.return_row < first_update_row and model.is_update(step.f, step.value):
-            first_update_row = step.return_row
+        if operation.return_row < first_update_row and model.is_update(operation.f, operation.value):
+            first_update_row = operation.return_row
     return count
 
 

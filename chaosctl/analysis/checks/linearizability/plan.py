@@ -1,7 +1,6 @@
 """Turns the history of one object into the input of the linearizability search: a list of return points.
 
-The history is a list of *steps* (`ObjectOperation`), one for each operation. A *row* is the position of an invocation
-or a return in the history.
+A *row* is the position of an invocation or a return in the history.
 
 The search looks for an order of the operations that explains every answer. It makes choices only when an operation
 returns, and then only among the *pending* operations: those that were invoked and have not returned before. A
@@ -56,18 +55,20 @@ Opcode = int
 
 
 class SearchPlan:
-    """The return points of a history. `steps` must be in order of invocation.
+    """The return points of a history. `operations` must be in order of invocation.
 
     `points` starts empty and grows on demand, because most violations appear early in a history.
     """
 
-    def __init__(self, steps: Sequence[ObjectOperation], model: Model) -> None:
-        self.steps = steps
+    def __init__(self, operations: Sequence[ObjectOperation], model: Model) -> None:
+        self.operations = operations
         self.transitions = Transitions(model)
+        self.return_count = sum(each.return_row is not None for each in operations)
+        """The length of `points` once it is fully grown."""
         self.points: list[ReturnPoint] = []
         self.bits: list[Bits] = []
-        """The bit of each step that has been invoked so far."""
-        self._timeline = timeline(steps)
+        """The bit of each operation that has been invoked so far."""
+        self._timeline = timeline(operations)
         self._pending = _PendingOperations(self.transitions)
         self._candidates: dict[int, Candidates] = {}
 
@@ -77,7 +78,7 @@ class SearchPlan:
             if is_return:
                 self.points.append(self._pending.complete(index))
                 return True
-            self.bits.append(self._pending.invoke(index, self.steps[index]))
+            self.bits.append(self._pending.invoke(index, self.operations[index]))
         return False
 
     def candidates(self, position: int) -> Candidates:
@@ -116,8 +117,9 @@ class Pending(msgspec.Struct, frozen=True, order=True, gc=False):
     opcode: Opcode
     implied_state: StateNumber
     """The state that a read requires or a blind update produces, otherwise NO_IMPLIED_STATE."""
-    step_index: int
-    """Its index in `SearchPlan.steps`."""
+    operation_index: int
+    """Its index in `SearchPlan.operations`."""
+    is_blind: bool
 
 
 class Candidates(msgspec.Struct, gc=False):
@@ -147,7 +149,7 @@ def _earlier_equals(updates: list[Pending]) -> dict[Bits, Bits]:
     return earlier
 
 
-# The input: the steps of a history.
+# The input: the operations of a history.
 
 
 class ObjectOperation(msgspec.Struct, frozen=True, gc=False):
@@ -183,28 +185,28 @@ class ObjectOperation(msgspec.Struct, frozen=True, gc=False):
         return self.value if self.f in ("write", "put") else NO_VALUE
 
 
-def timeline(steps: Sequence[ObjectOperation]) -> Iterator[tuple[int, bool]]:
-    """Yield each invocation and return in the order of the history, as (index in `steps`, whether it is a return)."""
+def timeline(operations: Sequence[ObjectOperation]) -> Iterator[tuple[int, bool]]:
+    """Yield each invocation and return in the order of the history, as (index, whether it is a return)."""
     returns: list[tuple[int, int]] = []  # A heap of (row, index).
-    for index, step in enumerate(steps):
+    for index, operation in enumerate(operations):
         while returns:
             return_row, returning = returns[0]
-            if return_row >= step.invocation_row:
+            if return_row >= operation.invocation_row:
                 break
             heappop(returns)
             yield returning, True
         yield index, False
-        if step.return_row is not None:
-            heappush(returns, (step.return_row, index))
+        if operation.return_row is not None:
+            heappush(returns, (operation.return_row, index))
     for _row, returning in sorted(returns):
         yield returning, True
 
 
-# From steps to return points.
+# From operations to return points.
 
 
 class _PendingOperations:
-    """Tracks the pending operations along the timeline, by their index in `SearchPlan.steps`."""
+    """Tracks the pending operations along the timeline, by their index in `SearchPlan.operations`."""
 
     def __init__(self, transitions: Transitions) -> None:
         self._transitions = transitions
@@ -220,28 +222,29 @@ class _PendingOperations:
         self._read_snapshot: tuple[Pending, ...] | None = None
         self._reads_by_state: dict[int, Bits] = {}
 
-    def invoke(self, index: int, step: ObjectOperation) -> Bits:
+    def invoke(self, index: int, operation: ObjectOperation) -> Bits:
         """Add an operation, and return its bit."""
         # If no bit is free, the n pending operations hold exactly the lowest n bits. The next one is then unused.
         pending_count = len(self._updates) + len(self._reads)
         bit = self._free_bits.pop() if self._free_bits else 1 << pending_count
-        if step.return_row is None:
+        if operation.return_row is None:
             return_row = END_OF_TIME
             self._newly_optional |= bit
         else:
-            return_row = step.return_row
+            return_row = operation.return_row
             self._newly_needed |= bit
 
         transitions = self._transitions
-        opcode = transitions.opcode_of(step.f, step.value)
-        operation = Pending(return_row, bit, opcode, transitions.implied_states[opcode], index)
-        if step.f in transitions.model.reads:
-            self._reads[index] = operation
+        opcode = transitions.opcode_of(operation.f, operation.value)
+        is_blind = operation.f in transitions.model.blind_updates
+        pending = Pending(return_row, bit, opcode, transitions.implied_states[opcode], index, is_blind)
+        if operation.f in transitions.model.reads:
+            self._reads[index] = pending
             self._read_snapshot = None
         else:
-            self._updates[index] = operation
+            self._updates[index] = pending
             self._update_snapshot = None
-            if step.f in transitions.model.blind_updates:
+            if is_blind:
                 self._blind |= bit
         return bit
 

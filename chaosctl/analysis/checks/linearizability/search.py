@@ -11,24 +11,13 @@ an operation returns. That operation must then have taken effect, possibly after
 At row 2 the search applies `write 2`. At row 4 the read does not fit the state 2, so the search applies `write 1`
 first. At row 5 nothing is left to do, and the history is linearizable. At a dead end, the search backtracks.
 
-An operation is *pending* between its invocation and its return, and a *return point* is the moment of a return.
-A node of the search is a *configuration*: a return point, the state, and two sets of pending operations. Those in
-`needed` must still take effect. Those in `optional` may: they got no answer, or may have been overwritten unseen.
-An update is *blind* if its effect does not depend on the state: a write is blind, and a compare-and-set is not.
+At each return, the search has a *configuration*: the state, and two sets of the operations that are pending. Those in
+`needed` must still take effect. Those in `optional` may: they got no answer, or may have been overwritten unseen. On
+reaching row 4, the state is 2 and the read is needed. `write 1` is optional, because it may have come just before
+`write 2`. The sets are ints, with the bits that `plan.py` gives to the operations.
 
-Each pending operation has one bit, so these sets are ints (`Bits`). Read `needed & bit` as "the operation is needed",
-`a | b` as "a and b together", and `a & ~b` as "a without b".
-
-Six rules prune the search. The tests compare each with brute force.
-
-- Eager reads: a read that fits the state takes effect at once, since it changes nothing.
-- Dominance: a configuration is skipped if it was visited with a superset of its optional operations. That visit had
-  all the choices that this one has.
-- Lookahead: if the state only grows, the answer of the next read must still be reachable.
-- Symmetry: among equal pending updates, only the one that returns first is tried. The others can wait longer.
-- Overwriting: a blind update makes the other pending blind updates optional. They may have taken effect just before
-  it, where no read could see them.
-- Observation: a blind or optional update is tried early only if a pending operation can use its result.
+Six rules prune the search: eager reads, dominance, symmetry, overwriting, observation and lookahead. Each is explained
+where it applies, and the tests compare each with brute force.
 """
 
 from bisect import bisect_left, bisect_right
@@ -39,7 +28,6 @@ import msgspec
 
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import (
-    NO_IMPLIED_STATE,
     NO_STATE,
     Bits,
     ObjectOperation,
@@ -61,7 +49,7 @@ Trail = tuple["Trail", int, Bits] | None
 
 
 _Configuration = tuple[int, StateNumber, Bits, Bits, Trail]
-"""(position of the next return point, state, needed bits, optional bits, trail). A plain tuple, for speed."""
+"""(position in `SearchPlan.points`, state, needed bits, optional bits, trail). A plain tuple, for speed."""
 
 
 _Visits = dict[tuple[int, StateNumber, Bits], list[Bits]]
@@ -79,41 +67,37 @@ class LinearizationResult(NamedTuple):
     valid_returns: int = 0
     """If the search found no order, how far it got: the history has a valid order up to this many returns."""
     conflict: tuple[ObjectOperation, ...] = ()
-    """The operations that contradict each other, if `shortcuts.find_zone_conflict` found the violation."""
+    """The operations that contradict each other, if `zones.py` found the violation."""
     impossible_read_row: int | None = None
-    """The row at which the wrong read returned, if `shortcuts.find_impossible_read` found the violation."""
+    """The row at which the wrong read returned, if `possible_values.py` found the violation."""
 
 
-def search(steps: Sequence[ObjectOperation], model: Model, budget: int) -> LinearizationResult:
-    """Search at most `budget` configurations. `steps` must be in order of invocation."""
-    return search_plan(SearchPlan(steps, model), budget)
+def search(operations: Sequence[ObjectOperation], model: Model, budget: int) -> LinearizationResult:
+    """Search at most `budget` configurations. `operations` must be in order of invocation."""
+    return search_plan(SearchPlan(operations, model), budget)
 
 
 def search_plan(plan: SearchPlan, budget: int) -> LinearizationResult:
-    """Search depth first, and add return points to `plan` as the search reaches them.
-
-    A new plan has no return points, and each call of `plan.grow` appends one. A *position* is an index into
-    `plan.points`. The caller keeps the plan in order to pass it to `trail.order_of`.
-    """
+    """Search depth first. The caller keeps the plan in order to pass it to `trail.order_of`."""
+    if not plan.return_count:  # There is no answer to explain.
+        return LinearizationResult(is_linearizable=True, configurations=0)
     if not plan.points:
         plan.grow()
-    if not plan.points:  # No operation returned, so there is no answer to explain.
-        return LinearizationResult(is_linearizable=True, configurations=0)
+    first_point = plan.points[0]
     transitions = plan.transitions
-    points_so_far = plan.points  # This is the plan's own list, which gets longer whenever `_advance` grows the plan.
     lookahead = _Lookahead(plan) if transitions.model.only_grows else None
 
     visited = 0
     furthest = 0
     seen: _Visits = {}
     initial = transitions.state_number(transitions.model.initial)
-    stack: list[_Configuration] = [(0, initial, points_so_far[0].newly_needed, points_so_far[0].newly_optional, None)]
+    stack: list[_Configuration] = [(0, initial, first_point.newly_needed, first_point.newly_optional, None)]
     while stack:
-        configuration = _advance(stack, plan, stack.pop())
+        configuration = _skip_returns(plan, stack.pop(), alternatives=stack)
         position, state, needed, optional, trail = configuration
-        if position == len(points_so_far):  # `_advance` could not grow the plan, so every return is explained.
+        if position == plan.return_count:  # Every return is explained.
             return LinearizationResult(is_linearizable=True, configurations=visited, trail=trail)
-        if not _record_visit(seen, (position, state, needed), optional):  # Dominance.
+        if not _record_visit(seen, (position, state, needed), optional):
             continue
 
         visited += 1
@@ -128,30 +112,32 @@ def search_plan(plan: SearchPlan, budget: int) -> LinearizationResult:
     return LinearizationResult(is_linearizable=False, configurations=visited, valid_returns=furthest)
 
 
-# One step of the search. Each pruning rule is named in a comment where it applies.
+# From one configuration to the next.
 
 
-def _advance(stack: list[_Configuration], plan: SearchPlan, configuration: _Configuration) -> _Configuration:
+def _skip_returns(
+    plan: SearchPlan, configuration: _Configuration, alternatives: list[_Configuration]
+) -> _Configuration:
     """Skip to the first return of an operation that is still needed, or past the last return if there is none.
 
     An optional operation that returns on the way cannot take effect any later. We go on without it. In case that leads
-    to a dead end, we push the alternative onto `stack`: the same configuration, but with this operation needed.
+    to a dead end, we append the same configuration to `alternatives`, but with this operation needed.
     """
     position, state, needed, optional, trail = configuration
-    points_so_far = plan.points  # `plan.grow` appends to this list.
-    point = points_so_far[position]
+    point = plan.points[position]
     while True:
-        needed &= ~point.reads_by_state.get(state, 0)  # Eager reads.
+        # Eager reads: a read that fits the state takes effect at once, since it changes nothing.
+        needed &= ~point.reads_by_state.get(state, 0)
         if needed & point.bit:  # `point.bit` is the operation that returns here.
             break
         if optional & point.bit:
             optional &= ~point.bit
-            stack.append((position, state, needed | point.bit, optional, trail))
+            alternatives.append((position, state, needed | point.bit, optional, trail))
 
         position += 1
-        if position == len(points_so_far) and not plan.grow():
+        if position == len(plan.points) and not plan.grow():
             break  # The history has no further return.
-        point = points_so_far[position]
+        point = plan.points[position]
         needed |= point.newly_needed
         optional |= point.newly_optional
     return position, state, needed, optional, trail
@@ -160,7 +146,7 @@ def _advance(stack: list[_Configuration], plan: SearchPlan, configuration: _Conf
 def _record_visit(seen: _Visits, key: tuple[int, StateNumber, Bits], optional: Bits) -> bool:
     """Return whether a configuration is worth visiting, and if so, record the visit.
 
-    It is not worth visiting if the search has already been at `key` with a superset of `optional`.
+    Dominance: an earlier visit at `key` with a superset of `optional` had all the choices that this one has.
     """
     earlier_visits = seen.get(key)
     if earlier_visits is None:
@@ -197,16 +183,18 @@ def _push_successors(stack: list[_Configuration], plan: SearchPlan, configuratio
         if earlier_equals and available & earlier_equals[bit]:  # Symmetry: an equal update goes first.
             continue
 
-        # A blind update has the same next state everywhere. For any other update, we ask the model.
-        is_blind = update.implied_state != NO_IMPLIED_STATE
+        is_blind = update.is_blind  # Such an update, like a write, gives the same state whatever came before.
         is_needed = needed & bit
-        next_state = update.implied_state if is_blind else cached_moves.get(update.opcode)
-        if next_state is None:  # The move is not cached yet.
+        if is_blind:
+            next_state = update.implied_state
+        elif update.opcode in cached_moves:
+            next_state = cached_moves[update.opcode]
+        else:
             next_state = transitions.move(state, update.opcode)
         if next_state == NO_STATE or (next_state == state and not is_needed):
             continue  # The update is impossible here, or it is optional and would change nothing.
 
-        # Overwriting: the other blind updates move from `needed` to `optional`. This update leaves both sets.
+        # Overwriting: the other blind updates may have taken effect just before this one, where no read could see them.
         overwritten = needed & point.blind if is_blind else 0
         still_needed = needed & ~(overwritten | bit)
         still_optional = (optional | overwritten) & ~bit
@@ -253,13 +241,14 @@ class _Lookahead:
     def __init__(self, plan: SearchPlan) -> None:
         self._plan = plan
         self._model = plan.transitions.model
-        self._reset_rows = [step.invocation_row for step in plan.steps if step.f in self._model.resets] + [END_OF_TIME]
+        self._reset_rows = [each.invocation_row for each in plan.operations if each.f in self._model.resets]
+        self._reset_rows.append(END_OF_TIME)
         self._reads = sorted(
-            (step.return_row, index)
-            for index, step in enumerate(plan.steps)
-            if step.f in self._model.reads and step.return_row is not None
+            (operation.return_row, index)
+            for index, operation in enumerate(plan.operations)
+            if operation.f in self._model.reads and operation.return_row is not None
         )
-        """The return row and the index in `SearchPlan.steps` of each successful read."""
+        """The return row and the index in `SearchPlan.operations` of each successful read."""
         self._upcoming: dict[int, _Upcoming] = {}
         """A cache, by the position of the return point."""
 
@@ -279,16 +268,16 @@ class _Lookahead:
             if return_row > upcoming.next_reset_row:
                 return False  # A later reset may take effect before this read.
             # The first read that has yet to take effect decides: one that is not invoked yet, or is still needed.
-            read = plan.steps[index]
+            read = plan.operations[index]
             if read.invocation_row > point.return_row or needed & plan.bits[index]:
                 return not self._model.may_become(plan.transitions.states[state], read.value)
         return False
 
     def _find_upcoming(self, point: ReturnPoint) -> _Upcoming:
-        steps = self._plan.steps
+        operations = self._plan.operations
         return _Upcoming(
             pending_resets=sum(
-                update.bit for update in point.updates if steps[update.step_index].f in self._model.resets
+                update.bit for update in point.updates if operations[update.operation_index].f in self._model.resets
             ),
             next_read=bisect_left(self._reads, (point.return_row, 0)),
             next_reset_row=self._reset_rows[bisect_right(self._reset_rows, point.return_row)],

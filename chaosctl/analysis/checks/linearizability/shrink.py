@@ -1,7 +1,7 @@
 """Reduces a history that is not linearizable to a small counterexample, for `diagnosis` to explain.
 
 A history is *valid* if it is linearizable: some order of its operations respects real time and explains every answer.
-A *step* (`ObjectOperation`) is one operation. The reduction has two stages:
+The reduction has two stages:
 
 1. Cut the history after its first impossible answer. Every prefix of a linearizable history is linearizable, so there
    is a shortest invalid prefix.
@@ -39,7 +39,7 @@ MAX_TRIED_ANSWERS = 12
 
 
 def shortest_invalid_prefix(
-    steps: list[ObjectOperation], model: Model, result: LinearizationResult
+    operations: list[ObjectOperation], model: Model, result: LinearizationResult
 ) -> list[ObjectOperation]:
     """Find the shortest invalid prefix by exponential and binary search.
 
@@ -47,76 +47,79 @@ def shortest_invalid_prefix(
     """
     if result.impossible_read_row is not None:
         # A shortcut found the violation without a search, so we do not know yet how far a search gets.
-        steps = prefix_until(steps, model, result.impossible_read_row)
-        result = search(steps, model, MAX_CONFIGURATIONS)  # Usually only the last return is invalid.
-    return_rows = sorted(step.return_row for step in steps if step.return_row is not None)
+        operations = prefix_until(operations, model, result.impossible_read_row)
+        result = search(operations, model, MAX_CONFIGURATIONS)  # Usually only the last return is invalid.
+    return_rows = sorted(each.return_row for each in operations if each.return_row is not None)
+
+    def is_invalid_up_to(position: int) -> bool:
+        return _is_invalid(prefix_until(operations, model, return_rows[position]), model)
 
     # The first invalid return is in return_rows[low : high + 1], and usually close to where the search got stuck.
     # So we try prefixes at strides of 1, 2, 4 and so on until one is invalid, and then bisect the last stride.
     low = result.valid_returns
     high = len(return_rows) - 1
     stride = 1
-    while low + stride <= high and not _is_invalid(prefix_until(steps, model, return_rows[low + stride - 1]), model):
+    while low + stride <= high and not is_invalid_up_to(low + stride - 1):
         low += stride
         stride *= 2
     high = min(high, low + stride - 1)
 
     while low < high:
         middle = (low + high) // 2
-        if _is_invalid(prefix_until(steps, model, return_rows[middle]), model):
+        if is_invalid_up_to(middle):
             high = middle
         else:
             low = middle + 1
-    return prefix_until(steps, model, return_rows[high])
+    return prefix_until(operations, model, return_rows[high])
 
 
-def prefix_until(steps: list[ObjectOperation], model: Model, end_row: int) -> list[ObjectOperation]:
+def prefix_until(operations: list[ObjectOperation], model: Model, end_row: int) -> list[ObjectOperation]:
     """Return the history up to row `end_row`. Operations that return later lose their answer.
 
     An update that loses its answer becomes indeterminate, because it may or may not have taken effect by `end_row`. A
     read without its answer says nothing, so it is left out.
     """
     prefix = []
-    for step in steps:
-        if step.invocation_row > end_row:
+    for operation in operations:
+        if operation.invocation_row > end_row:
             break
-        if step.return_row is None or step.return_row <= end_row:
-            prefix.append(step)
-        elif step.f not in model.reads:
-            value = model.without_answer(step.value) if step.f in model.result_operations else step.value
-            prefix.append(replace(step, return_row=None, value=value))
+        if operation.return_row is None or operation.return_row <= end_row:
+            prefix.append(operation)
+        elif operation.f not in model.reads:
+            value = model.without_answer(operation.value) if operation.f in model.result_operations else operation.value
+            prefix.append(replace(operation, return_row=None, value=value))
     return prefix
 
 
-def linearization_of(steps: list[ObjectOperation], model: Model) -> Linearization:
-    """Return a valid order of the steps, or [] if the search finds none."""
-    plan = SearchPlan(steps, model)
+def linearization_of(operations: list[ObjectOperation], model: Model) -> Linearization:
+    """Return a valid order of the operations, or [] if the search finds none."""
+    plan = SearchPlan(operations, model)
     result = search_plan(plan, MAX_CONFIGURATIONS)
     return order_of(plan, result.trail) if result.is_linearizable else []
 
 
-def shrink(steps: list[ObjectOperation], model: Model, last: ObjectOperation) -> list[ObjectOperation]:
+def shrink(operations: list[ObjectOperation], model: Model, last: ObjectOperation) -> list[ObjectOperation]:
     """Remove the reads, and a register's unread writes, that the violation does not need.
 
-    `last` is the step whose return ends the invalid prefix. It always stays.
+    `last` is the operation whose return ends the invalid prefix. It always stays.
     """
-    counterexample = list(steps)
+    counterexample = list(operations)
     if isinstance(model, Register):
-        # For a register, `shortcuts.find_zone_conflict` may name a few steps that contradict each other. If these steps
+        # For a register, `zones.py` may name a few operations that contradict each other. If these operations
         # and their writers are invalid by themselves, we shrink them instead of the whole history.
-        conflict = decide_linearizability(steps, model, MAX_CONFIGURATIONS).conflict
-        core = _with_writers(steps, (*conflict, last))
+        conflict = decide_linearizability(operations, model, MAX_CONFIGURATIONS).conflict
+        core = _with_writers(operations, (*conflict, last))
         if _is_invalid(core, model):
             counterexample = core
 
     # Remove ever smaller chunks of reads, as in delta debugging.
-    read_numbers = [step.number for step in counterexample if step.f in model.reads and step is not last]
+    read_numbers = [each.number for each in counterexample if each.f in model.reads and each is not last]
     chunk_size = len(read_numbers)
     budget = MAX_SHRINK_WORK
     while chunk_size and budget > 0:
         for start in range(0, len(read_numbers), chunk_size):
             chunk = set(read_numbers[start : start + chunk_size])
-            candidate = [step for step in counterexample if step.number not in chunk]
+            candidate = [each for each in counterexample if each.number not in chunk]
             candidate = _without_unread_writes(candidate, model, last)
             if len(candidate) == len(counterexample) or budget <= 0:
                 continue
@@ -129,15 +132,15 @@ def shrink(steps: list[ObjectOperation], model: Model, last: ObjectOperation) ->
 
 
 def valid_answers(
-    steps: list[ObjectOperation], model: Model, read: ObjectOperation, order: Linearization
+    operations: list[ObjectOperation], model: Model, read: ObjectOperation, order: Linearization
 ) -> list[Hashable]:
-    """Return answers with which `read` would make the steps valid. There may be more, since only likely ones are tried.
+    """Return answers with which `read` would make the history valid. There may be more, as only likely ones are tried.
 
-    `order` is a valid order of the steps before the violation. It supplies the states that the object has had.
+    `order` is a valid order of the operations before the violation. It supplies the states that the object has had.
     """
     if read.f not in model.reads:
         return []
-    others = [step for step in steps if step is not read]
+    others = [each for each in operations if each is not read]
     candidates = _likely_states(others, model, read, order)
     answers = []
     for answer in candidates[:MAX_TRIED_ANSWERS]:
@@ -153,43 +156,45 @@ def _likely_states(
     """Return states that a read may have met: the latest, the results of concurrent updates, then older ones."""
     newest_first = [state for _number, state in reversed(order)]
     latest = newest_first[0] if newest_first else model.initial
-    concurrent = [step for step in others if step.end_row > read.invocation_row]
-    updated = [model.apply(latest, step.f, step.value) for step in concurrent if step.f not in model.reads]
+    concurrent = [each for each in others if each.end_row > read.invocation_row]
+    updated = [model.apply(latest, each.f, each.value) for each in concurrent if each.f not in model.reads]
     distinct = dict.fromkeys([latest, *updated, *newest_first])
     return [state for state in distinct if state is not IMPOSSIBLE]
 
 
-def _is_invalid(steps: list[ObjectOperation], model: Model) -> bool:
-    """Return whether the steps certainly have no valid order. A search that gives up does not count."""
-    return decide_linearizability(steps, model, MAX_CONFIGURATIONS).is_linearizable is False
+def _is_invalid(operations: list[ObjectOperation], model: Model) -> bool:
+    """Return whether the operations certainly have no valid order. A search that gives up does not count."""
+    return decide_linearizability(operations, model, MAX_CONFIGURATIONS).is_linearizable is False
 
 
-def _without_unread_writes(steps: list[ObjectOperation], model: Model, last: ObjectOperation) -> list[ObjectOperation]:
+def _without_unread_writes(
+    operations: list[ObjectOperation], model: Model, last: ObjectOperation
+) -> list[ObjectOperation]:
     """Remove a register's writes whose value no read or compare-and-set found, except `last`.
 
     No answer depends on such a write, so removing it cannot make a valid history invalid.
     """
     if not isinstance(model, Register):
-        return steps
-    observed = {step.observed for step in steps if step.f in ("read", "cas")}
-    return [step for step in steps if step.f != "write" or step is last or step.value in observed]
+        return operations
+    observed = {each.observed for each in operations if each.f in ("read", "cas")}
+    return [each for each in operations if each.f != "write" or each is last or each.value in observed]
 
 
-def _with_writers(steps: list[ObjectOperation], involved: tuple[ObjectOperation, ...]) -> list[ObjectOperation]:
-    """Return the `involved` steps of a register and, transitively, the writers of their values.
+def _with_writers(operations: list[ObjectOperation], involved: tuple[ObjectOperation, ...]) -> list[ObjectOperation]:
+    """Return the `involved` operations of a register and, transitively, the writers of their values.
 
     Without its writer a read would be invalid for the wrong reason: it would return a value that nobody wrote.
     """
     writers: dict[Hashable, list[ObjectOperation]] = {}
-    for step in steps:
-        if step.f != "read":
-            writers.setdefault(step.written, []).append(step)
+    for operation in operations:
+        if operation.f != "read":
+            writers.setdefault(operation.written, []).append(operation)
     by_number: dict[int, ObjectOperation] = {}
     to_visit = list(involved)
     while to_visit:
-        step = to_visit.pop()
-        if step.number not in by_number:
-            by_number[step.number] = step
-            values = step.value if step.f == "cas" else (step.value,)
+        operation = to_visit.pop()
+        if operation.number not in by_number:
+            by_number[operation.number] = operation
+            values = operation.value if operation.f == "cas" else (operation.value,)
             to_visit += [writer for value in values for writer in writers.get(value, ())]
     return sorted(by_number.values(), key=attrgetter("invocation_row"))

@@ -17,7 +17,6 @@ from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.linearizability.plan import (
-    NO_IMPLIED_STATE,
     Bits,
     Pending,
     ReturnPoint,
@@ -28,11 +27,11 @@ from chaosctl.analysis.checks.linearizability.search import Trail
 from chaosctl.support.units import END_OF_TIME
 
 Linearization = list[tuple[int, Hashable]]
-"""Each step's number and the state after it, in the order in which they took effect."""
+"""Each operation's number and the state after it, in the order in which they took effect."""
 
 
 def order_of(plan: SearchPlan, trail: Trail) -> Linearization:
-    """Expand a trail into a linearization. Steps without an answer are left out if they had no effect."""
+    """Expand a trail into a linearization. Operations without an answer are left out if they had no effect."""
     return _Replay(plan).run(_choices_in(trail))
 
 
@@ -52,8 +51,8 @@ def _choices_in(trail: Trail) -> list[_Choice]:
     return choices[::-1]
 
 
-class _AppliedStep(NamedTuple):
-    step_index: int
+class _Applied(NamedTuple):
+    operation_index: int
     state_after: StateNumber
 
 
@@ -64,7 +63,7 @@ class _Replay:
         self.plan = plan
         self.transitions = plan.transitions
         self.state = plan.transitions.state_number(plan.transitions.model.initial)
-        self.order: list[_AppliedStep] = []
+        self.order: list[_Applied] = []
         self.applied_indexes: set[int] = set()
         self.hider_positions: dict[Pending, int] = {}
         """For each overwritten update: the position in `order` of the update that hid it."""
@@ -82,25 +81,25 @@ class _Replay:
         for point in points[position:]:
             self._apply_reads(point)
 
-        steps = self.plan.steps
+        operations = self.plan.operations
         states = self.transitions.states
-        return [(steps[index].number, states[state]) for index, state in self._order_with_hidden_updates()]
+        return [(operations[index].number, states[state]) for index, state in self._order_with_hidden_updates()]
 
-    def _order_with_hidden_updates(self) -> Iterator[_AppliedStep]:
+    def _order_with_hidden_updates(self) -> Iterator[_Applied]:
         """Yield `order`, with each overwritten update right before the one that hid it."""
         hidden_by: defaultdict[int, list[Pending]] = defaultdict(list)
         for update, hider_position in self.hider_positions.items():
             hidden_by[hider_position].append(update)
-        for position, applied_step in enumerate(self.order):
+        for position, applied in enumerate(self.order):
             for update in hidden_by[position]:
-                yield _AppliedStep(update.step_index, update.implied_state)
-            yield applied_step
+                yield _Applied(update.operation_index, update.implied_state)
+            yield applied
 
     def _apply_reads(self, point: ReturnPoint) -> None:
         """Apply the pending reads that fit the current state."""
         for read in point.reads:
-            if read.step_index not in self.applied_indexes and read.implied_state == self.state:
-                self._record(read.step_index)
+            if read.operation_index not in self.applied_indexes and read.implied_state == self.state:
+                self._record(read.operation_index)
 
     def _apply_update(self, point: ReturnPoint, bit: Bits) -> None:
         """Apply an update. If it is blind, it hides the other pending blind updates."""
@@ -108,21 +107,16 @@ class _Replay:
         # An earlier update may have hidden it, but the search chose to apply it here.
         self.hider_positions.pop(update, None)
         self.state = self.transitions.move(self.state, update.opcode)
-        self._record(update.step_index)
+        self._record(update.operation_index)
 
-        if _is_blind(update):
+        if update.is_blind:
             for other in point.updates:
                 # An update without an answer need not take effect at all.
                 is_answered = other.return_row != END_OF_TIME
-                if _is_blind(other) and is_answered and other.step_index not in self.applied_indexes:
+                if other.is_blind and is_answered and other.operation_index not in self.applied_indexes:
                     self.hider_positions[other] = len(self.order) - 1
         self._apply_reads(point)
 
-    def _record(self, step_index: int) -> None:
-        self.applied_indexes.add(step_index)
-        self.order.append(_AppliedStep(step_index, self.state))
-
-
-def _is_blind(update: Pending) -> bool:
-    """Return whether an update sets the state whatever it was before. Only then does the plan know its result."""
-    return update.implied_state != NO_IMPLIED_STATE
+    def _record(self, operation_index: int) -> None:
+        self.applied_indexes.add(operation_index)
+        self.order.append(_Applied(operation_index, self.state))

@@ -298,8 +298,7 @@ def _find_unexplained_balances(recording: Recording) -> CheckResult | None:
     its opening balances, and compares the result with its final *audit*, a client's read of all its balances.
     """
     for replay in replays_of(recording):
-        fits_balances = replay.included is not None
-        if not fits_balances and replay.is_certain:  # Certain: no commit came after the balances were read.
+        if not replay.fits_audit and replay.is_certain:  # Certain: no commit came after the balances were read.
             return _report_unexplained_balances(replay)
     return None
 

@@ -147,10 +147,13 @@ def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, 
     return most_severe(findings) or passed("The final balances add up to the opening total.", total=total)
 
 
-# Audits that do not add up. A `gid` is the ID of a transaction, which is the same on all nodes.
+# Audits that do not add up.
+#
+# A `gid` is the ID of a transaction, which is the same on all nodes. A transfer has the ID of its first transaction,
+# such as "c1-1", and may have further ones, such as the compensation "c1-1/back".
 
 
-class _BegunTransfers(NamedTuple):
+class _CommittedGids(NamedTuple):
     """The gids of the transactions that at least one node has committed."""
 
     in_progress: set[str]
@@ -159,17 +162,17 @@ class _BegunTransfers(NamedTuple):
     """All other transactions. By the end, each must be complete or undone, and so must leave the total unchanged."""
 
 
-def _begun_transfers(recording: Recording) -> _BegunTransfers:
+def _committed_gids(recording: Recording) -> _CommittedGids:
     settled_ns = settled_by_ns(recording)
-    begun = _BegunTransfers(in_progress=set(), due=set())
+    gids = _CommittedGids(in_progress=set(), due=set())
     for gid, transaction in transactions_of(recording).items():
         if not transaction.events_of_type(Committed):
             continue
         if transaction.is_decided_by(settled_ns) or transaction.events_of_type(Aborted):
-            begun.due.add(gid)
+            gids.due.add(gid)
         else:
-            begun.in_progress.add(gid)
-    return begun
+            gids.in_progress.add(gid)
+    return gids
 
 
 def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus: int) -> CheckResult:
@@ -179,18 +182,18 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
     explain the surplus, and a violation if no transfers do. It is unknown if we cannot tell which commits the audits
     include.
     """
-    in_progress, due = _begun_transfers(recording)
+    gids = _committed_gids(recording)
 
     # A replay applies a node's commits to its opening balances until they equal its audit. That tells us which commits
     # the audit includes. Unless we know this for every audit, we cannot subtract the transfers in progress.
     replays = replays_of(recording)
-    explained_audits = sum(replay.included is not None for replay in replays)
-    if in_progress and explained_audits < len(audits):
-        why = f"The final audits do not add up, but {len(in_progress)} transfers were still in progress."
+    explained_audits = sum(replay.fits_audit for replay in replays)
+    if gids.in_progress and explained_audits < len(audits):
+        why = f"The final audits do not add up, but {len(gids.in_progress)} transfers were still in progress."
         return still_settling(recording, why)
 
-    change_by_gid = _audited_change_by_gid(replays, unit)
-    if surplus == sum(change_by_gid[gid] for gid in in_progress):
+    change_by_transfer = _audited_change_by_transfer(replays, unit)
+    if surplus == sum(change_by_transfer[gid] for gid in gids.in_progress):
         why = f"The final audits are off by {surplus:+} units of {unit}, which transfers in progress explain."
         return passed(why, on_their_way=surplus)
 
@@ -201,16 +204,17 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
             why = f"The final audits do not add up, but {audit.node} was still in doubt about {in_doubt[0].event.gid}."
             return still_settling(recording, why)
 
-    stuck = [gid for gid, change in change_by_gid.items() if change and gid in due]
+    stuck = [transfer for transfer, change in change_by_transfer.items() if change and transfer in gids.due]
     direction = "more" if surplus > 0 else "less"
     why = f"The final audits found {abs(surplus)} units of {unit} {direction} than at the start."
     evidence = [audit_evidence(audit) for audit in audits]
-    for gid in stuck[:MAX_EXAMPLES]:
-        commit = transactions_of(recording)[gid].events_of_type(Committed)[0]
-        evidence.append(event_evidence(commit, f"committed {gid}, which changed the total by {change_by_gid[gid]:+}"))
+    for transfer in stuck[:MAX_EXAMPLES]:
+        commit = transactions_of(recording)[transfer].events_of_type(Committed)[0]
+        text = f"committed {transfer}, which changed the total by {change_by_transfer[transfer]:+}"
+        evidence.append(event_evidence(commit, text))
 
-    if not stuck or surplus != change_by_gid.total():  # Even if all transfers completed, the total would be wrong.
-        return violated(why, *evidence)
+    if not stuck or surplus != change_by_transfer.total():
+        return violated(why, *evidence)  # Even if all transfers completed, the total would be wrong.
     return _report_stuck_transfers(recording, stuck, why, evidence)
 
 
@@ -223,19 +227,19 @@ def _report_stuck_transfers(recording: Recording, stuck: list[str], why: str, ev
         return untested(f"{why} But dead letters are pending: {examples}.").with_advice(REDELIVER_ADVICE)
 
     idle_since_ns = last_activity_ns(recording)
-    since_ns = min(idle_since_ns[gid] for gid in stuck if gid not in dead_transfers)
+    since_ns = min(idle_since_ns[transfer] for transfer in stuck if transfer not in dead_transfers)
     return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
 
 
-def _audited_change_by_gid(replays: list[AuditReplay], unit: str) -> Counter[str]:
+def _audited_change_by_transfer(replays: list[AuditReplay], unit: str) -> Counter[str]:
     """Return how much each transfer added to the audited total.
 
     A transfer of 5 that has left one account and not reached the other added -5. Once it arrives, or a compensating
     transaction returns the money, it has added 0.
     """
-    change_by_gid: Counter[str] = Counter()
+    change_by_transfer: Counter[str] = Counter()
     for replay in replays:
         for commit in replay.included or ():
             change = sum(amount for account, amount in commit.effects.items() if unit_of(account) == unit)
-            change_by_gid[transfer_id_of(commit.event.gid)] += change
-    return change_by_gid
+            change_by_transfer[transfer_id_of(commit.event.gid)] += change
+    return change_by_transfer

@@ -1,18 +1,18 @@
-"""What does an invariant return if a trial violates it? A `BrokenInvariant`, with the evidence but no wording yet.
+"""What does an invariant return if a trial violates it? A `TrialAnomaly`, with the evidence but no wording yet.
 
-Other modules call such a violation an *anomaly*. Most anomalies say how the trial's rows differ from an *ending*, which
-is one correct way for the trial to end, such as "sent once" (`endings.py`).
+Most anomalies say how the trial's rows differ from an *ending*, which is one correct way for the trial to end, such as
+"sent once" (`endings.py`).
 
 For example, a vote raises `totals.votes` by 2, and without a fault by 1. The anomaly has a type of the kind "doubled",
 and the ending NO_FAULT. In its `rows`, the change "+2" is *surplus*, and the change "+1" is *missing*.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Literal, NamedTuple
 
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff
-from chaosctl.applications.records.trials import Change
+from chaosctl.applications.records.changes import Change
 from chaosctl.applications.reference.comparison import DataComparison, Mismatch
 from chaosctl.applications.reference.names import differing_names, name_of
 
@@ -45,6 +45,9 @@ SymptomKind = Literal[
 ]
 """What can go wrong, the worst first. Work is "half done" and not "lost" if its attempt got no success."""
 
+ANSWERS = "answers"
+"""Stands among the `subjects` of an anomaly in place of a table, if what is wrong is the answers to the client."""
+
 
 @dataclass(frozen=True, eq=False)
 class AnomalyType:
@@ -63,6 +66,7 @@ class AnomalyType:
 
     kind: SymptomKind
     title: str
+    _: KW_ONLY
     question: str = ""
     """What the user is asked, if the recording cannot tell whether this is a bug."""
     is_weak: bool = False
@@ -72,7 +76,7 @@ class AnomalyType:
     """
 
 
-class BrokenInvariant(NamedTuple):
+class TrialAnomaly(NamedTuple):
     """The violation of an invariant in one trial."""
 
     type: AnomalyType
@@ -85,6 +89,8 @@ class BrokenInvariant(NamedTuple):
     ending: Ending = Ending.NO_FAULT
     expected: Sequence[Change] = ()
     """All changes of the `ending` with which the rows were compared."""
+    actual: Sequence[Change] = ()
+    """All changes of the trial, if they were compared with `expected` as a whole."""
     other_endings: Sequence[EndingDiff] = ()
     """How the trial differs from other endings that are just as plausible. A report shows these differences too."""
     column: str = ""

@@ -3,13 +3,11 @@
 An invariant only finds a mismatch of whole rows. This module breaks it down into columns and counts, because their
 `trend` decides whether work was lost or doubled (`harm.py`). `wording/differences.py` gives each of them a sentence.
 
-An *ending* is a list of changes that would be correct (`endings.py`). If it lowers `stock.count` by 1, and the trial
-has lowered it by 2, the deviation is `WrongValues` at the path "count", with the trend "more". Rows are compared within
-their *kind*, which is their store, table and verb, such as the new rows of `orders`.
+Suppose that a request should add an order and lower the stock by 1, and a trial has only lowered the stock by 2:
 
-In a mismatch, the rows that only the trial has are *surplus*, and those that only the ending has are *missing*. So the
-stock above is both: "-2" is surplus, and "-1" is missing. Values are compared by their *projection*, the part that is
-the same in all runs without a fault. For a counter, that is its *step*: by how much it has moved (`Delta`).
+    kind of rows              surplus    missing      deviation                 trend
+    changed rows of stock     count -2   count -1     WrongValues at "count"    more
+    new rows of orders                   the order    WrongCount                less
 """
 
 from collections import Counter
@@ -17,19 +15,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal, get_args
 
-from chaosctl.applications.oracle.rules.endings import TrialAnalysis
-from chaosctl.applications.records.trials import Change, Store
-from chaosctl.applications.reference.comparison import (
-    ABSENT,
-    DataComparison,
-    Mismatch,
-    by_kind,
-    kind_of,
-    kinds_of,
-    tables_of,
-)
-from chaosctl.applications.reference.projections import Delta, step_s
-from chaosctl.applications.reference.rows import DIGEST_MARK, ENTRIES, LENGTH, without_items
+from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
+from chaosctl.applications.records.changes import Change, Store
+from chaosctl.applications.reference.cells import LENGTH
+from chaosctl.applications.reference.comparison import ABSENT, DataComparison, Mismatch, by_kind, kind_of, kinds_of
+from chaosctl.applications.reference.differences import ENTRIES, without_items
+from chaosctl.applications.reference.projections import Delta
+from chaosctl.applications.reference.redaction import DIGEST_MARK
+from chaosctl.applications.reference.times import step_s
 
 Trend = Literal["less", "more", "other"]
 """Whether a trial has less of the expected work, more of it, or something else."""
@@ -76,33 +69,32 @@ class WrongCount(Deviation):
 
     actual_count: int
     expected_count: int
-    allowed_count: int
-    """How many further such rows the trial has rightly, such as the record of an abort."""
+    excused_count: int
+    """How many rows `actual_count` leaves out because the trial has them rightly, such as a cancelled order."""
 
 
-def deviations_of(mismatch: Mismatch, expected: Sequence[Change], analysis: TrialAnalysis) -> list[Deviation]:
-    """Return the deviations, the most important first. `expected` has all changes of the ending that was compared."""
+def deviations_from(diff: EndingDiff, analysis: TrialAnalysis) -> list[Deviation]:
+    """Return how a trial deviates from one of its endings, the most important deviation first."""
+    return deviations_of(diff.wrong, analysis, actual=analysis.actual, expected=diff.expected)
+
+
+def deviations_of(
+    mismatch: Mismatch, analysis: TrialAnalysis, *, actual: Sequence[Change], expected: Sequence[Change]
+) -> list[Deviation]:
+    """Return the deviations in a mismatch, the most important first.
+
+    `actual` and `expected` are all changes of the two sides, including those that match. Either may be left empty, and
+    the rows of that side are then counted from the mismatch.
+    """
     comparison = analysis.comparison
-    surplus, missing, all_expected = by_kind(mismatch.surplus), by_kind(mismatch.missing), by_kind(expected)
-    # The trial's total number of rows means something only if `expected` is one of the trial's own endings.
-    is_about_own_work = any(expected is diff.expected for diff in analysis.diffs)
-    all_actual = by_kind(comparison.comparable(analysis.actual) if is_about_own_work else [])
-    tables = analysis.in_write_order(tables_of(mismatch.changes))
-
-    ranked = []
+    surplus, missing = by_kind(mismatch.surplus), by_kind(mismatch.missing)
+    all_actual, all_expected = by_kind(comparison.comparable(actual)), by_kind(expected)
+    deviations: list[Deviation] = []
     for kind in sorted(kinds_of(mismatch.changes)):
-        store, table, _verb = kind
         rows = Mismatch(surplus[kind], missing[kind])
-        # Some invariants give no ending. The missing rows are then all that we know to expect.
         expected_rows = comparison.comparable(all_expected[kind]) or rows.missing
-        for deviation in _in_one_kind(rows, expected_rows, len(all_actual[kind]), comparison):
-            is_doubled = analysis.trial.race == "twice" and deviation.trend == "more"
-            is_only_other_value = len(rows.surplus) == len(rows.missing) and deviation.trend == "other"
-            # Sort by the store first. Within a store, work that a race has doubled comes first, and a value that is
-            # merely different comes last. Ties follow the order in which the request writes its tables.
-            rank = get_args(Store).index(store), not is_doubled, is_only_other_value, tables.index(table)
-            ranked.append((rank, deviation))
-    return [deviation for _rank, deviation in sorted(ranked, key=lambda pair: pair[0])]
+        deviations += _in_one_kind(rows, all_actual[kind], expected_rows, comparison)
+    return _by_importance(deviations, analysis)
 
 
 def wrong_values_at(path: str, rows: Mismatch, comparison: DataComparison) -> WrongValues:
@@ -127,8 +119,23 @@ def projected_at(path: str, rows: list[Change], comparison: DataComparison) -> l
     return [comparison.project(row).get(path, ABSENT) for row in rows]
 
 
-def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison: DataComparison) -> Sequence[Deviation]:
-    """Return the deviations in rows of one kind, of which the trial has `total`, or 0 if that is not known.
+def _by_importance(deviations: list[Deviation], analysis: TrialAnalysis) -> list[Deviation]:
+    """Return the deviations by store, with what a race has doubled first, and a merely different value last."""
+    in_write_order = analysis.in_write_order(deviation.table for deviation in deviations)
+
+    def rank(deviation: Deviation) -> tuple[int, ...]:
+        store = deviation.rows.changes[0].store
+        is_doubled = analysis.trial.race == "twice" and deviation.trend == "more"
+        is_only_other_value = isinstance(deviation, WrongValues | SwappedValues) and deviation.trend == "other"
+        return get_args(Store).index(store), not is_doubled, is_only_other_value, in_write_order.index(deviation.table)
+
+    return sorted(deviations, key=rank)
+
+
+def _in_one_kind(
+    rows: Mismatch, actual: list[Change], expected: list[Change], comparison: DataComparison
+) -> Sequence[Deviation]:
+    """Return the deviations in rows of one kind.
 
     Another number of rows is normally a `WrongCount`. But for a single update, "stock.count did not change" tells more
     than "stock changed in no row", so a missing or an extra update is reported by its columns.
@@ -136,13 +143,13 @@ def _in_one_kind(rows: Mismatch, expected: list[Change], total: int, comparison:
     if len(rows.surplus) == len(rows.missing):
         return _in_cells(rows, comparison)
     expects_one_update = len(expected) == 1 and expected[0].verb == "changed"
-    has_no_such_row = not rows.surplus and not total
+    has_no_such_row = not rows.surplus and not actual
     if expects_one_update and has_no_such_row and (paths := readable_paths(expected[0], comparison)):
         return [MissingUpdate(Mismatch([], expected), path, "less") for path in paths]
     is_one_extra_update = not expected and len(rows.surplus) == 1 and rows.surplus[0].verb == "changed"
     if is_one_extra_update and (paths := list(_moved_numbers(rows.surplus[0], comparison))):
         return [ExtraUpdate(rows, path) for path in paths]
-    return [_in_count(rows, len(expected), total)]
+    return [_in_count(rows, actual, expected)]
 
 
 # The same number of rows, with other values.
@@ -178,15 +185,16 @@ def _trend_at(path: str, rows: Mismatch, comparison: DataComparison) -> Trend:
 
 
 def _fixed_step(change: Change, path: str, comparison: DataComparison) -> float:
-    """Return by how much a number or a time has moved if it is compared by its step, and otherwise 0."""
+    """Return by how much a number or a time has moved if it is compared by that step, and otherwise 0.
+
+    `project` gives a value as it is compared: a `Delta` for a counter, and plain months or seconds for a moved time.
+    """
     projected = comparison.project(change).get(path)
     if isinstance(projected, Delta):
         return projected.size
     if path.endswith(LENGTH):  # The length of an array counts work, however it is compared.
-        return change.step_at(path)
-    # The projection of a time that has moved is a plain number of months or seconds. We test the exact type, because
-    # `isinstance` would take True for a number too.
-    may_be_step_of_time = type(projected) in (int, float)
+        return change.delta_at(path)
+    may_be_step_of_time = type(projected) in (int, float)  # `isinstance` would accept True too.
     if may_be_step_of_time and path in change.cells:
         return step_s(*change.cells[path]) or 0
     return 0
@@ -201,14 +209,15 @@ def _moved_numbers(update: Change, comparison: DataComparison) -> Iterator[str]:
             yield path
 
 
-def _in_count(rows: Mismatch, expected_count: int, total: int) -> WrongCount:
+def _in_count(rows: Mismatch, actual: list[Change], expected: list[Change]) -> WrongCount:
+    expected_count = len(expected)
     actual_count = expected_count + len(rows.surplus) - len(rows.missing)
     trend: Trend = "other"
     if actual_count < expected_count:
         trend = "less"
     elif expected_count and not rows.missing:  # Extra rows are more of the work only if that work is all there.
         trend = "more"
-    allowed_count = max(0, total - actual_count)
+    excused_count = max(0, len(actual) - actual_count)
     return WrongCount(
-        rows, trend=trend, actual_count=actual_count, expected_count=expected_count, allowed_count=allowed_count
+        rows, trend=trend, actual_count=actual_count, expected_count=expected_count, excused_count=excused_count
     )

@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant, SymptomKind
+from chaosctl.applications.oracle.rules.anomalies import SymptomKind, TrialAnomaly
 from chaosctl.applications.oracle.rules.deviations import Deviation, deviations_of, wrong_values_at
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import DataHarm, harm_of
@@ -35,7 +35,7 @@ from chaosctl.applications.reference.comparison import tables_of
 class Diagnosis(NamedTuple):
     """All that is decided about one anomaly."""
 
-    anomaly: BrokenInvariant
+    anomaly: TrialAnomaly
     kind: SymptomKind
     harm: DataHarm | None
     """None if this is not about the request's own data."""
@@ -67,7 +67,7 @@ class Diagnosis(NamedTuple):
         return not (self.doubt or self.is_question)
 
 
-def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
+def diagnose(anomaly: TrialAnomaly, analysis: TrialAnalysis, choices: Sequence[list[str]] = ()) -> Diagnosis:
     """Return the kind, the harm and the certainty of an anomaly. Pass `choices` if it is a difference to review."""
     deviations = _deviations(anomaly, analysis)
     partial_work = _as_partial_work(anomaly, analysis)
@@ -100,13 +100,13 @@ def diagnose(anomaly: BrokenInvariant, analysis: TrialAnalysis, choices: Sequenc
 # The kind of the symptom.
 
 
-def _deviations(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> list[Deviation]:
+def _deviations(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> list[Deviation]:
     if anomaly.column:  # The invariant has already named the one wrong column.
         return [wrong_values_at(anomaly.column, anomaly.rows, analysis.comparison)]
-    return deviations_of(anomaly.rows, anomaly.expected, analysis)
+    return deviations_of(anomaly.rows, analysis, actual=anomaly.actual, expected=anomaly.expected)
 
 
-def _as_partial_work(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Between | None:
+def _as_partial_work(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Between | None:
     if anomaly.type in (invariants.TOO_MUCH, invariants.TOO_LITTLE):
         return endings_around(analysis)
     return None
@@ -126,7 +126,7 @@ def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnaly
 # How certain it is.
 
 
-def _may_be_late(anomaly: BrokenInvariant) -> bool:
+def _may_be_late(anomaly: TrialAnomaly) -> bool:
     """Return whether more work could still repair the anomaly."""
     if anomaly.type is invariants.COUNT_OUT_OF_RANGE:
         # For this type, `missing` has all rows of the reference run with the nearest count, even if the trial has more.
@@ -140,7 +140,7 @@ def _has_background_work(analysis: TrialAnalysis) -> bool:
     return analysis.request.is_async or may_poller_repair
 
 
-def _doubt_about_data(anomaly: BrokenInvariant, deviations: list[Deviation], trial: Trial) -> str:
+def _doubt_about_data(anomaly: TrialAnomaly, deviations: list[Deviation], trial: Trial) -> str:
     """Return why the data that was read may not be final, or "" if it is."""
     if anomaly.type is invariants.WORK_STUCK:  # That the work came only after a restart is proof enough.
         return ""

@@ -20,12 +20,18 @@ from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
-from chaosctl.applications.oracle.rules.aborts import Abort, Attempt, find_abort, find_early_cancellation
+from msgspec.structs import replace
+
+from chaosctl.applications.oracle.rules.aborts import Abort, Attempt, find_abort
+from chaosctl.applications.oracle.rules.cancellations import find_early_cancellation
+from chaosctl.applications.oracle.rules.outcomes import route_outcomes
 from chaosctl.applications.oracle.rules.statuses import Statuses
 from chaosctl.applications.oracle.rules.tolerances import Tolerances
-from chaosctl.applications.records.trials import Answer, Change, ReferenceRun, Trial
-from chaosctl.applications.reference.behavior import ReferenceBehavior, is_among, is_like
+from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.trials import Answer, ReferenceRun, Trial
+from chaosctl.applications.reference.behavior import ReferenceBehavior, is_like
 from chaosctl.applications.reference.comparison import Mismatch, kind_of
+from chaosctl.applications.reference.table_names import is_among
 
 HELD, OTHER = 0, 1
 """The positions of the two requests of a race, and of their answers."""
@@ -36,6 +42,7 @@ class Ending(StrEnum):
 
     NO_FAULT = "Without a fault"
     ONCE = "Sent once"
+    """The same changes as NO_FAULT, in words that suit a request which was sent twice."""
     TWICE = "Sent twice without a fault"
     SERIAL = "One after the other"
     ONE_FAILS = "If one of the two fails"
@@ -58,12 +65,12 @@ class EndingDiff(NamedTuple):
     abort: Abort | None = None
 
     @property
-    def mismatch(self) -> Mismatch:
+    def wrong_or_doubtful(self) -> Mismatch:
         return Mismatch(self.wrong.surplus + self.doubtful.surplus, self.wrong.missing + self.doubtful.missing)
 
     @property
     def is_match(self) -> bool:
-        return not self.mismatch.changes
+        return not self.wrong_or_doubtful.changes
 
     def distance(self) -> tuple[int, ...]:
         """Return a key that sorts the closest ending first."""
@@ -82,7 +89,7 @@ class TrialAnalysis:
         self.warm_up = reference.warm_up
         self.request = self.warm_up.request(trial.requests[0])
         self.scope = reference.scope(trial.requests)
-        self.may_cause_retry = bool(trial.has_broken_something or trial.until or trial.hold.timed_out_call)
+        self.may_cause_retry = bool(trial.may_break_something or trial.until or trial.hold.timed_out_call)
         """Whether the programs have a reason to try their work again. A plain race gives them none."""
         self.comparison = self.scope.comparison("twice" if self.trial.is_retried else trial.race)
         self.actual = self.scope.own(trial.changes)
@@ -122,6 +129,18 @@ class TrialAnalysis:
             return None
         actual = self.scope.own(later.changes) + self.scope.of_others(later.changes)
         return self.diff(Ending.NO_FAULT, actual, expected=self.scope.own(baseline.changes))
+
+    def diff_for(self, ending: Ending) -> EndingDiff | None:
+        """Return how the trial differs from this ending if nothing has aborted, or None if it may not end that way."""
+        return next((diff for diff in self.diffs if diff.ending is ending and not diff.abort), None)
+
+    def before_retry(self) -> "TrialAnalysis | None":
+        """Return the trial as if it had ended with its first answer, or None if the changes were not read then."""
+        trial = self.trial
+        if trial.first_attempt.changes is None or trial.race:
+            return None
+        observation = replace(trial.observation, answers=trial.answers[:1], changes=trial.first_attempt.changes)
+        return TrialAnalysis(replace(trial, observation=observation), self.reference)
 
     def ignoring(self, names: Sequence[str]) -> "TrialAnalysis":
         return TrialAnalysis(self.trial, self.reference.ignoring(names))
@@ -252,9 +271,8 @@ class TrialAnalysis:
         """The status values of each request of the trial for which they are known."""
         known = {}
         for request in sorted(set(self.trial.requests)):
-            statuses = Statuses(self.reference, request, self.trial)
-            if statuses.are_known:
-                known[request] = statuses
+            if route := route_outcomes(request, self.reference):
+                known[request] = Statuses(request, route, [*self.reference.trials, self.trial])
         return known
 
     def unfinished_paths(self, row: Change) -> list[str]:
@@ -281,7 +299,7 @@ class TrialAnalysis:
         for attempt, diff in candidates:
             if are_successes_complete and attempt.has_promised_success:
                 continue
-            abort = find_abort(diff.mismatch, attempt)
+            abort = find_abort(diff.wrong, attempt)
             if abort is None:
                 continue
             # The user may accept these leftovers after an error, and still not in the following two cases.
@@ -296,7 +314,7 @@ class TrialAnalysis:
         success_count = self.has_failed.count(False)
         for request, statuses in self.statuses.items():
             # A request that is over when it answers, and that can report an abort by a refusal, must do so.
-            can_refuse = any(statuses.is_refused(name) for name in statuses.planned_aborts)
+            can_refuse = any(planned.is_refused for planned in statuses.planned_aborts.values())
             must_report_abort = can_refuse and not self.warm_up.request(request).is_async
             for done_count, changes in self._work_of_other_attempts(request):
                 attempt = Attempt(
@@ -339,7 +357,7 @@ class TrialAnalysis:
             if run is None or first not in self.statuses:
                 continue
             diff = self._diff_from(Ending.SERIAL, run.changes)
-            if abort := find_early_cancellation(diff.mismatch, run, self.actual, self.statuses[first], self.comparison):
+            if abort := find_early_cancellation(diff.wrong, run, self.actual, self.statuses[first], self.comparison):
                 remark = f"{second} can stop {first} before its work, and then leaves out its own"
                 yield _with_abort(diff, abort)._replace(remarks=[*diff.remarks, remark])
 

@@ -1,7 +1,7 @@
 """What does wrong data mean for the client? The answer refines the kind of a symptom, and begins a finding's title.
 
-This module only chooses the harm. That the data is wrong was decided in `invariants.py`, by
-`changes_match_an_ending`, or by `generated_values_unique` if the title says "both got the same value".
+This module only chooses the harm. That the data is wrong was decided by the invariant `changes_match_an_ending`, or by
+`generated_values_unique` if the title says "both got the same value".
 
 A client may send its request in several *attempts*, as a retry or in a race. Take a request that adds an order and
 takes 1 from the stock:
@@ -19,18 +19,13 @@ differs from it, and has the `trend` "less", "more" or "other". *Surplus* rows a
 
 from enum import StrEnum
 
-from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant
+from chaosctl.applications.oracle.rules.anomalies import TrialAnomaly
 from chaosctl.applications.oracle.rules.deviations import Deviation
 from chaosctl.applications.oracle.rules.endings import Ending, TrialAnalysis
-from chaosctl.applications.oracle.rules.invariants import (
-    NO_REFERENCE,
-    NOT_UNDONE,
-    SAME_VALUE,
-    TOO_LITTLE,
-    TOO_MUCH,
-    UNFINISHED,
-)
-from chaosctl.applications.oracle.rules.partial_work import endings_around, is_left_by_failure
+from chaosctl.applications.oracle.rules.invariants import NO_REFERENCE, NOT_UNDONE, TOO_LITTLE, TOO_MUCH, UNFINISHED
+from chaosctl.applications.oracle.rules.partial_work import endings_around, has_amount
+from chaosctl.applications.oracle.rules.race_invariants import SAME_VALUE
+from chaosctl.applications.reference.comparison import Mismatch, tables_of
 from chaosctl.applications.reference.projections import Delta
 
 
@@ -44,7 +39,7 @@ class DataHarm(StrEnum):
     OVERCOMPENSATED = "More was undone than had been done"
 
 
-def harm_of(anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis) -> DataHarm | None:
+def harm_of(anomaly: TrialAnomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> DataHarm | None:
     """Return the harm, or None if the anomaly is not about wrong data of the request itself.
 
     The harm depends on what the client was told. Data that a failed attempt has left means that the request was not
@@ -70,7 +65,7 @@ def harm_of(anomaly: BrokenInvariant, deviations: list[Deviation], analysis: Tri
     return _harm_to_acknowledged_work(anomaly, deviations, analysis)
 
 
-def reversed_columns(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> set[str]:
+def reversed_columns(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> set[str]:
     """Return the numbers that have moved against the request's work, such as a balance that a purchase has raised."""
     usual = []
     for run in analysis.reference.runs_of([analysis.request.name]):
@@ -79,16 +74,16 @@ def reversed_columns(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> set[s
     columns = set()
     for row in updates:
         for path in row.cells:
-            # `step_at` is the new number minus the old. An amount is a column that is compared by that difference.
-            usual_deltas = [each.step_at(path) for each in usual if each.table == row.table and path in each.cells]
+            # `delta_at` is the new number minus the old. An amount is a column that is compared by that difference.
+            usual_deltas = [each.delta_at(path) for each in usual if each.table == row.table and path in each.cells]
             is_amount = isinstance(analysis.comparison.project(row).get(path), Delta)
-            if is_amount and usual_deltas and all(delta * row.step_at(path) < 0 for delta in usual_deltas):
+            if is_amount and usual_deltas and all(delta * row.delta_at(path) < 0 for delta in usual_deltas):
                 columns.add(f"{row.table}.{path}")
     return columns
 
 
 def _is_of_failed_attempt(
-    anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis, *, has_failure: bool
+    anomaly: TrialAnomaly, deviations: list[Deviation], analysis: TrialAnalysis, *, has_failure: bool
 ) -> bool:
     """Return whether the wrong data comes from an attempt that failed, although another one was acknowledged."""
     if anomaly.type in (UNFINISHED, NOT_UNDONE):
@@ -100,13 +95,33 @@ def _is_of_failed_attempt(
         trends = {deviation.trend for deviation in deviations}
         if "more" in trends and "less" not in trends:  # The loser of a race has left something.
             return True
-    # The extra rows may be the first writes of the failed attempt, such as its session.
-    return anomaly.type is TOO_MUCH and is_left_by_failure(anomaly.rows, analysis)
+    return anomaly.type is TOO_MUCH and _is_left_by_failure(anomaly.rows, analysis)
 
 
-def _harm_to_acknowledged_work(
-    anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis
-) -> DataHarm:
+def _is_left_by_failure(rows: Mismatch, analysis: TrialAnalysis) -> bool:
+    """Return whether all surplus rows may be the first steps of a failed attempt, such as its session.
+
+    Only new rows without an amount qualify. An extra amount, call or mail is doubled work, whichever attempt made it.
+    """
+    closest = analysis.closest
+    if closest is None or rows.missing or not any(analysis.has_failed):
+        return False
+    tables = tables_of(rows.surplus)
+    is_part_of_work = tables < tables_of(closest.expected)
+    if not is_part_of_work:
+        return False
+    for row in rows.surplus:
+        is_new_row = row.store == "table" and row.verb == "new"
+        if not is_new_row or has_amount(row, analysis.comparison):
+            return False
+    if first_attempt := analysis.before_retry():
+        of_first_attempt = tables_of(first_attempt.actual)
+        has_retry_got_further = of_first_attempt < tables_of(analysis.actual)
+        return tables <= of_first_attempt and has_retry_got_further
+    return closest.ending is Ending.ONE_FAILS  # Without a reading before a retry, we blame only the loser of a race.
+
+
+def _harm_to_acknowledged_work(anomaly: TrialAnomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> DataHarm:
     """Return LOST if the deviations show too little work, DOUBLED if they show too much, and otherwise WRONG."""
     # Fencing tokens say nothing about the amount of work, because even a refused attempt draws a token.
     fencing_tokens = {f"{table}.{path}" for table, path in analysis.warm_up.tokens}

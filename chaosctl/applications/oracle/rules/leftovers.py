@@ -23,10 +23,11 @@ from math import fsum
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.rules.statuses import Statuses, is_text, moves_amount, values_in
-from chaosctl.applications.records.trials import Change, Moment
+from chaosctl.applications.oracle.rules.column_values import is_text, moves_amount, values_in
+from chaosctl.applications.oracle.rules.statuses import Statuses
+from chaosctl.applications.records.changes import CALL_LABEL, Change, Moment
 from chaosctl.applications.reference.comparison import by_kind, kind_of, new_value, tables_of
-from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK
+from chaosctl.applications.reference.redaction import DIGEST_MARK
 
 
 class Grade(Enum):
@@ -172,7 +173,7 @@ class Leftovers:
             return []
         paths = []
         for path in self._number_paths(row):
-            amount, regular_amounts = row.step_at(path), self._statuses.done_values[row.table, path]
+            amount, regular_amounts = row.delta_at(path), self._statuses.done_values[row.table, path]
             # A transfer has both signs anyway, so that only a text such as "refund" can mark its reversal.
             is_regular = amount in regular_amounts and not self._statuses.aborted_paths(row)
             if -amount in regular_amounts and not is_regular:
@@ -194,7 +195,7 @@ class Leftovers:
             if other.table == row.table:
                 return True
             is_in_table_for_aborts = other.store == row.store == "table" and not self._regular_like(other)
-            has_same_amount = any(abs(other.step_at(path)) in amounts for path in other.cells)
+            has_same_amount = any(abs(other.delta_at(path)) in amounts for path in other.cells)
             if is_in_table_for_aborts and (self.abort_records or has_same_amount):
                 return True
         return False
@@ -244,8 +245,8 @@ class Leftovers:
         if len(self._regular_like(row)) != 1:
             return False
         statuses = self._statuses
-        for request in statuses.planned_aborts:
-            rows = by_kind(statuses.rows_of(request))[kind_of(row)]
+        for planned in statuses.planned_aborts.values():
+            rows = by_kind(planned.rows)[kind_of(row)]
             is_reversed = any(_cancel_out(path, rows) for path in self._number_paths(row))
             aborted_paths = {path for each in rows for path in statuses.aborted_paths(each)}
             if is_reversed or aborted_paths.intersection(statuses.done_paths(row)):
@@ -280,10 +281,10 @@ class Leftovers:
 
     def _number_paths(self, row: Change) -> list[str]:
         """Return the paths of a row's numbers, without IDs, which differ between the reference runs."""
-        return [path for path in row.cells if row.step_at(path) and self._statuses.done_values[row.table, path]]
+        return [path for path in row.cells if row.delta_at(path) and self._statuses.done_values[row.table, path]]
 
     def _amounts(self, row: Change) -> set[float]:
-        return {abs(row.step_at(path)) for path in self._number_paths(row)}
+        return {abs(row.delta_at(path)) for path in self._number_paths(row)}
 
     # The description, which is part of a key of `[expect.accept]`.
 
@@ -318,7 +319,7 @@ class Leftovers:
         if set(texts).intersection(aborted_paths):
             return texts
         times = [path for path in aborted_paths if isinstance(new_value(row, path), Moment)]
-        replaced = [path for path in aborted_paths if self._statuses.usually_passed(row, path) - {None}]
+        replaced = [path for path in aborted_paths if self._statuses.usual_intermediates(row, path) - {None}]
         return texts + (times + replaced or aborted_paths)
 
     def _describe_text(self, row: Change, path: str, text: str, *, means_aborted: bool) -> list[str]:
@@ -336,11 +337,11 @@ class Leftovers:
             return path in self._number_paths(row)
         # No success has a number here. So look for the same amount elsewhere, but not for 1, which is a common ID.
         known_amounts = {amount for regular in self._statuses.done_rows for amount in self._amounts(regular)}
-        return abs(row.step_at(path)) in known_amounts - {1}
+        return abs(row.delta_at(path)) in known_amounts - {1}
 
 
 def _steps_at(path: str, rows: Sequence[Change]) -> list[float]:
-    return [row.step_at(path) for row in rows if row.step_at(path)]
+    return [row.delta_at(path) for row in rows if row.delta_at(path)]
 
 
 def _cancel_out(path: str, rows: Sequence[Change]) -> bool:

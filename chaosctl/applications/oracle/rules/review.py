@@ -2,22 +2,10 @@
 
 After a retry, a counter is higher and a table has one more row. No rule can tell whether that is a count of attempts
 and an audit log, or a balance and a second payment. So only *declared* data fails: an effect, or what `expect.matters`
-names. The trial is judged again with all other differences ignored, and fails if it is wrong even then. In this module,
-a *name* is a table or a column as `[expect]` writes it, and an *ending* is one correct way to end (`endings.py`).
-
-Three details refine that rule:
-
-- Undeclared data is ignored only where it differs, because an undeclared status may show that a declared refund is
-  right.
-- If a crashed database has lost committed rows, the trial fails without a declaration, because no design explains that.
-- An abort whose rows may or may not be a compensation stays a question even in declared data, because a correct refund
-  is also an extra row in a table that matters.
+names. The trial is judged again with all other differences ignored, and fails if it is wrong even then.
 
 For example, `matters` names only `payments`, and a trial differs in `jobs.tries`. With that column ignored, the trial
 is right, so the user is asked about it. If a payment is doubled too, that difference remains, and fails.
-
-An *anomaly* is a violated invariant. `analysis.diffs` compares the trial with each ending, the closest first. In each
-diff, `wrong` has the *surplus* rows, which only the trial has, and the *missing* rows, which only the ending has.
 """
 
 from collections import Counter
@@ -26,28 +14,32 @@ from functools import partial
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant
+from chaosctl.applications.oracle.rules.anomalies import TrialAnomaly
 from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
-from chaosctl.applications.reference.behavior import tables_among
 from chaosctl.applications.reference.comparison import Mismatch, tables_of
 from chaosctl.applications.reference.names import differing_names, is_inside, outermost, rows_that_differ_in
+from chaosctl.applications.reference.table_names import tables_among
 
 
 class Review(NamedTuple):
     """A difference in undeclared data."""
 
-    anomaly: BrokenInvariant
+    anomaly: TrialAnomaly
     choices: list[list[str]]
-    """The possible explanations of the difference, the narrowest first. Each is a list of names for `expect.ignore`.
+    """The possible explanations of the difference, the narrowest first. Each is a list for `expect.ignore`.
 
     Two orders and one payment after a retry give `[["orders"], ["payments"]]`: there is either an order too many for
     "sent once", or a payment too few for "sent twice".
     """
 
+    @property
+    def narrowest_choice(self) -> list[str]:
+        return self.choices[0]
 
-def find_review(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Review | None:
+
+def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Review | None:
     """Return the undeclared part of an anomaly, or None if it stands without the user's word."""
-    if anomaly.type in invariants.OF_OWN_WORK:
+    if anomaly.type in invariants.DIFFERENCES_FROM_ENDING:
         return _review_of_own_work(analysis)
     # A question and stuck work do not rest on a difference in data. Their rows are only an illustration.
     if anomaly.type.question or anomaly.type is invariants.WORK_STUCK:
@@ -58,12 +50,16 @@ def find_review(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> Review | N
 
 
 class _Explanation(NamedTuple):
-    """One way to explain a trial: it has the ending of `diff`, apart from the undeclared `names`."""
+    """One way to explain a trial: it has the ending of `diff`, apart from some undeclared tables and columns."""
 
     diff: EndingDiff
     names: list[str]
     remaining: EndingDiff
     """How the trial still differs from its closest ending once those names are ignored."""
+
+    @property
+    def leaves_wrong_rows(self) -> bool:
+        return bool(self.remaining.wrong.changes)
 
     def includes(self, other: "_Explanation") -> bool:
         """Return whether ignoring these names would ignore all of the other's too."""
@@ -75,7 +71,7 @@ class _Explanation(NamedTuple):
         missing = Counter(row.table for row in self.diff.wrong.missing if row.verb != "changed")
         extra, lacking = surplus - missing, missing - surplus
         tables_with_other_count = extra + lacking
-        is_incomplete = not self.remaining.is_match
+        is_incomplete = bool(self.remaining.wrong_or_doubtful.changes)
         return is_incomplete, len(tables_with_other_count), len(self.names), len(lacking)
 
 
@@ -89,8 +85,7 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
     narrowest: list[_Explanation] = []
     for each in sorted(explanations, key=_Explanation.width):
         is_wider = any(each.includes(other) for other in narrowest)
-        explains_all = not each.remaining.wrong.changes
-        if each.names and explains_all and not is_wider:
+        if each.names and not each.leaves_wrong_rows and not is_wider:
             narrowest.append(each)
     if not narrowest:  # No undeclared names explain the whole difference, so take the closest ending.
         narrowest = [explanations[0]]
@@ -102,23 +97,30 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
 
 
 def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
-    """Ignore undeclared names until the trial is right, or until only declared data differs from this ending."""
+    """Ignore undeclared names until the trial is right, or until only declared data differs from this ending.
+
+    Undeclared data is ignored only where it differs, because an undeclared status may show that a declared refund is
+    right.
+    """
     ignored: list[str] = []
-    rest = analysis
-    rows = diff.wrong
-    while names := _next_names(rows, rest):
-        ignored = outermost([*ignored, *names])
-        rest = analysis.ignoring(ignored)
-        if not rest.diffs[0].wrong.changes:
+    closest = analysis.diffs[0]
+    next_names = _next_names(diff.wrong, analysis)
+    while next_names:
+        ignored = outermost([*ignored, *next_names])
+        judged_again = analysis.ignoring(ignored)
+        closest = judged_again.diffs[0]
+        if not closest.wrong.changes:
             break
         # Stay with the same ending, unless the trial now looks like an abort.
-        comparable = (each for each in rest.diffs if each.abort or each.ending is diff.ending)
-        rows = next(comparable, rest.diffs[0]).wrong
-    # The review shows only the rows that it asks about.
-    shown = rows_that_differ_in(ignored, diff.wrong, analysis.comparison)
-    if shown.changes:
-        diff = diff._replace(wrong=shown)
-    return _Explanation(diff, ignored, remaining=rest.diffs[0])
+        same_ending = next((each for each in judged_again.diffs if each.abort or each.ending is diff.ending), closest)
+        next_names = _next_names(same_ending.wrong, judged_again)
+    return _Explanation(_restricted_to(ignored, diff, analysis), ignored, remaining=closest)
+
+
+def _restricted_to(names: list[str], diff: EndingDiff, analysis: TrialAnalysis) -> EndingDiff:
+    """Return the diff with only the rows that differ in these names, if any, because the review asks about them."""
+    rows = rows_that_differ_in(names, diff.wrong, analysis.comparison)
+    return diff._replace(wrong=rows) if rows.changes else diff
 
 
 def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
@@ -127,13 +129,16 @@ def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
     We ignore as little as possible: first the columns of rows that are done, then other columns, and only then whole
     tables. Once the columns are ignored, an extra row may turn out to be the record of a clean abort.
     """
+    tables = tables_of(rows.changes)
     # A row is done if it has its usual final status, such as "paid".
     done = rows.without(row for row in rows.surplus if row.verb == "new" and not analysis.is_done(row))
-    for part in (done, rows):
-        names = _undeclared(differing_names(part, analysis.comparison), rows, analysis)
-        if columns := [name for name in names if name not in tables_of(rows.changes)]:
-            return columns
-    return names  # No column is left, so these are the whole tables that differ in `rows`.
+    in_done_rows = _undeclared(differing_names(done, analysis.comparison), rows, analysis)
+    if columns := [name for name in in_done_rows if name not in tables]:
+        return columns
+    in_all_rows = _undeclared(differing_names(rows, analysis.comparison), rows, analysis)
+    if columns := [name for name in in_all_rows if name not in tables]:
+        return columns
+    return in_all_rows
 
 
 def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *, by_name: bool = False) -> list[str]:
@@ -143,12 +148,12 @@ def _undeclared(names: Iterable[str], rows: Mismatch, analysis: TrialAnalysis, *
     declares nothing.
     """
     matters = partial(analysis.reference.matters, by_name=by_name)
-    declared = _lost_in_crash(rows, analysis)
+    must_fail = _lost_in_crash(rows, analysis)  # No design explains such a loss, so it needs no declaration.
     for row in rows.changes:
         cells = [f"{row.table}.{path}".replace("[]", "") for path in row.cells]
-        declared.update(cell for cell in (row.table, *cells) if row.store == "effect" or matters(cell))
+        must_fail.update(cell for cell in (row.table, *cells) if row.store == "effect" or matters(cell))
     open_names = [name for name in names if not (matters(name) or analysis.reference.is_ignored(name))]
-    return [name for name in open_names if not any(is_inside(cell, [name]) for cell in declared)]
+    return [name for name in open_names if not any(is_inside(cell, [name]) for cell in must_fail)]
 
 
 def _lost_in_crash(rows: Mismatch, analysis: TrialAnalysis) -> set[str]:

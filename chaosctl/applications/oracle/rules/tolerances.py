@@ -13,8 +13,10 @@ We keep a rule only as long as some recorded trial of a real program needs it
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from chaosctl.applications.records.trials import Change, Trial, WarmUp
-from chaosctl.applications.reference.behavior import RequestScope, is_among
+from chaosctl.applications.records.changes import Change
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.records.warm_up import WarmUp
+from chaosctl.applications.reference.behavior import RequestScope
 from chaosctl.applications.reference.comparison import (
     DataComparison,
     Mismatch,
@@ -24,6 +26,7 @@ from chaosctl.applications.reference.comparison import (
     new_value,
     tables_of,
 )
+from chaosctl.applications.reference.table_names import is_among
 
 MAX_DRAWN_TOKENS = 1000
 """Bounds the work in `_numbers_drawn` if a counter has jumped far."""
@@ -143,7 +146,7 @@ class Tolerances:
         may_have_drawn_none = any(answer.is_error or answer.is_refusal for answer in self.trial.answers)
 
         def is_explained(actual: Change, expected: Change, path: str) -> bool:
-            rise, expected_rise = actual.step_at(path), expected.step_at(path)
+            rise, expected_rise = actual.delta_at(path), expected.delta_at(path)
             if (actual.table, path) in tokens:
                 return rise >= expected_rise or may_have_drawn_none  # A request may fail before it gets the lock.
             is_copy = new_value(actual, path) in drawn_in_trial and new_value(expected, path) in drawn_in_reference
@@ -167,7 +170,7 @@ class Tolerances:
         # If a failover has only held the sender's message back, no answer was lost, so a second mail is not excused.
         # That is the case if the sender was only paused, or did not fail at all.
         is_only_held = trial.has_stalled_leader or (trial.is_failover and not trial.hits_active_replica)
-        if trial.has_broken_something and not is_only_held:
+        if trial.may_break_something and not is_only_held:
             yield from (change for change in self._duplicates(mismatch) if change.store == "mail")
 
     # What the rules share.
@@ -195,7 +198,7 @@ def _numbers_drawn(tokens: set[tuple[str, str]], rows: list[Change]) -> set[floa
     for row in rows:
         for path, (_old, new) in row.cells.items():
             if (row.table, path) in tokens and isinstance(new, float):
-                drawn_count = int(min(row.step_at(path), MAX_DRAWN_TOKENS))
+                drawn_count = int(min(row.delta_at(path), MAX_DRAWN_TOKENS))
                 numbers.update(new - back for back in range(drawn_count))
     return numbers
 

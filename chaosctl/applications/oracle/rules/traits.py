@@ -1,6 +1,6 @@
 """Has a trial made the expected changes, but to the wrong row, in the wrong order or with the wrong date?
 
-The *cells* of a change, which are its old and new values, leave that out. So `reference/rows.py` keeps it in the
+The *cells* of a change, which are its old and new values, leave that out. So `row_traits.py` keeps it in the
 change's *traits*, such as {"primary key": "7"}. We compare them with the *reference runs*, which had no fault:
 
     trait                                       shows
@@ -20,11 +20,11 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules.endings import TrialAnalysis
-from chaosctl.applications.records.trials import Change
+from chaosctl.applications.records.changes import Change
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.applications.reference.comparison import DataComparison, Mismatch, kind_of
 from chaosctl.applications.reference.names import name_of
-from chaosctl.applications.reference.rows import Trait
+from chaosctl.applications.reference.row_traits import Trait
 
 _TraitCounts = Counter[tuple[object, str, str | None]]
 """How often each trait occurs, by the signature of its change, its name and its value."""

@@ -8,35 +8,20 @@ servers, which is its *repetition*.
     confirmed            a *finding* with a regression test, because it went wrong again
     unconfirmed          a finding without a test, whose verdict is "unknown" unless the first trial proves the bug
     a question           a finding whose verdict is "unknown" until the user answers
-
-A suspect's *symptom* says what is wrong. Its *cause*, such as "missing: receipts", has a name and *subjects*, which are
-the wrong tables. Its *key* has the same form, and names the request and the columns too.
-
-If data differs, and the user has not said whether it matters, the symptom has `choices` of what to ignore. Such a
-*difference to review* is a question too. It still gets a repetition, so that it is already confirmed if the user
-answers that the data matters. A symptom with `leftovers` asks about the rows that an aborted request has left.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.applications.oracle.judge import JudgedInstance, Judgement
-from chaosctl.applications.oracle.verdict.causes import (
-    Cause,
-    ReviewGroup,
-    Suspect,
-    group_by_cause,
-    group_reviews,
-    join_aborts,
-    keys_of,
-    open_suspects,
-    suspect_of,
-)
+from chaosctl.applications.oracle.judge import Judgement
+from chaosctl.applications.oracle.verdict.causes import Cause, Suspect, keys_of, open_suspects, suspect_of
+from chaosctl.applications.oracle.verdict.grouping import group_by_cause, join_aborts
+from chaosctl.applications.oracle.verdict.reviews import ReviewGroup, group_reviews
+from chaosctl.applications.oracle.verdict.runs import JudgedSearchRun
 from chaosctl.applications.oracle.wording.symptoms import Symptom
 from chaosctl.applications.records.exploration import Finding, Search
-from chaosctl.applications.records.trials import WarmUp
 from chaosctl.services.experiment.application_model import ApplicationExpect
 from chaosctl.support.text import as_sentence
 
@@ -45,124 +30,100 @@ IGNORE_FIRST = (
     "because they leave out the tables and columns that you ignore."
 )
 
-_Repeated = Mapping[str, Suspect | None]
-"""The result of each repetition, by the name of its trial: a suspect if it went wrong again, and otherwise None."""
-
 
 def findings_of(
-    search: Search, judged: Sequence[JudgedInstance], expect: ApplicationExpect
+    search: Search, runs: Sequence[JudgedSearchRun], expect: ApplicationExpect
 ) -> tuple[list[Finding], Counter[str]]:
     """Return the findings, the worst first, and the number of trials for each key of `expect.accept`."""
-    in_plan, in_repetitions = _suspects(search, judged, expect.accept)
-    # Each repetition starts as None, for "went well", until the loop finds its suspect.
-    repeated: dict[str, Suspect | None] = dict.fromkeys(_repeated_trials(search, judged))
-    to_review_again = []
-    for suspect in in_repetitions:
-        if not suspect.symptom.choices:
-            repeated[suspect.name] = suspect
-        elif not suspect.key.accepted_as(expect.accept):
-            to_review_again.append(suspect)
-
-    # A repetition normally replaces its original. For a difference to review we keep both, because they may differ in
-    # other tables or columns, and the user must see all of those.
-    to_review = [each for each in in_plan if each.symptom.choices]
-    others = [each for each in in_plan if not each.symptom.choices]
-    suspects = [*_after_repetitions(others, repeated), *to_review_again, *to_review]
-
+    in_plan = _suspects([run for run in runs if not run.entry.repeats], expect.accept)
+    repetitions = _Repetitions([run for run in runs if run.entry.repeats], expect.accept)
     accepted: Counter[str] = Counter()
-    not_accepted = []
-    for suspect in suspects:
-        if key := suspect.key.accepted_as(expect.accept):
-            accepted[key] += 1
-        else:
-            not_accepted.append(suspect)
-    groups = join_aborts(group_by_cause(each for each in not_accepted if not each.symptom.choices))
-    findings = [_finding(cause, group, repeated, search) for cause, group in groups.items()]
 
-    if reviews := group_reviews(not_accepted):
+    def without_accepted(suspects: Iterable[Suspect]) -> list[Suspect]:
+        kept = []
+        for suspect in suspects:
+            if key := suspect.key.accepted_as(expect.accept):
+                accepted[key] += 1
+            else:
+                kept.append(suspect)
+        return kept
+
+    # A repetition normally replaces its original.
+    originals = [each for each in in_plan if not each.symptom.is_to_review]
+    suspects = without_accepted(_after_repetitions(originals, repetitions))
+    groups = join_aborts(group_by_cause(suspects))
+    findings = [_finding(cause, group, repetitions, search) for cause, group in groups.items()]
+
+    # For a difference to review we keep both, because they may differ in other columns, which the user must all see.
+    to_review = without_accepted(each for each in in_plan if each.symptom.is_to_review)
+    reviews = [_review(group, search, expect) for group in group_reviews(repetitions.to_review + to_review)]
+
+    if reviews:
         for finding in findings:
             if finding.question:
                 finding.details.append(IGNORE_FIRST)
-        findings += [_review(group, search, expect) for group in reviews]
-    findings.sort(key=_urgency)
-    return findings, accepted
+    return sorted(findings + reviews, key=_urgency), accepted
 
 
-def count_endings(judgements: Sequence[Judgement], warm_up: WarmUp, accept: Collection[str]) -> dict[str, int]:
-    """Return how many trials were done, undone or neither. A trial is "unclear" until the user has answered."""
-    by_name = {}
-    for judgement in judgements:
-        # A failover has two records with one name, and counts once. Its follow-up decides unless that is simply done.
-        is_uneventful_follow_up = judgement.trial.is_follow_up and judgement.ending == "done"
-        if judgement.ending and not is_uneventful_follow_up:
-            by_name[judgement.trial.name] = judgement
-
-    counts = Counter(done=0, undone=0, neither=0)
-    for judgement in by_name.values():
-        is_answered = judgement.ending == "unclear" and not open_suspects(judgement, warm_up, accept)
-        if not is_answered:
-            counts[judgement.ending] += 1
-        elif any(each.choices for each in judgement.symptoms):
-            counts["neither"] += 1  # The user has accepted wrong data.
-        else:
-            counts["undone"] += 1  # The user has approved what an abort leaves.
-    return dict(counts)
+def _suspects(runs: Iterable[JudgedSearchRun], accept: Collection[str]) -> list[Suspect]:
+    """Return the suspects of these runs. A trial with only accepted symptoms is included, to be counted for its key."""
+    suspects = []
+    for run in runs:
+        warm_up = run.reference.warm_up
+        for position, judgement in _usable_trials(run):
+            if judgement.symptom:
+                of_trial = open_suspects(judgement, warm_up, accept)
+                if not of_trial:
+                    of_trial = [suspect_of(judgement.trial, judgement.symptom, warm_up)]
+                suspects += [replace(each, run=run.number, position=position) for each in of_trial]
+    return suspects
 
 
-def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
-    """Return a key that sorts failures first and questions last. Differences to review lead the questions."""
-    is_review = bool(finding.ignore)
-    return finding.verdict != "fail", bool(finding.question), not is_review
+def _usable_trials(run: JudgedSearchRun) -> Iterator[tuple[int, Judgement]]:
+    """Yield each trial that counts with its position in the run, except for a repetition that was not injected."""
+    counted_names = {each.trial.name for each in run.counted}
+    for position, judgement in enumerate(run.recorded):
+        is_missed_repetition = run.entry.repeats and judgement.trial.not_injected_reason
+        if judgement.trial.name in counted_names and not is_missed_repetition:
+            yield position, judgement
 
 
-def _counted(search: Search, judged: Sequence[JudgedInstance]) -> Iterator[tuple[int, int, Judgement]]:
-    """Yield the number of the run, the position in that run and the judgement of each trial that counts."""
-    for number, (run, instance) in enumerate(zip(search.runs, judged, strict=True)):
-        for position, judgement in enumerate(instance.judgements):
-            is_missed_repetition = run.repeats and judgement.trial.not_injected_reason
-            is_selected = run.trials is None or judgement.trial.name in run.trials
-            if is_selected and not is_missed_repetition:
-                yield number, position, judgement
+# What the repetitions change.
 
 
-def _repeated_trials(search: Search, judged: Sequence[JudgedInstance]) -> list[str]:
-    return [each.trial.name for number, _position, each in _counted(search, judged) if search.runs[number].repeats]
+class _Repetitions:
+    """What came of the trials that were run again on new servers."""
+
+    def __init__(self, runs: Sequence[JudgedSearchRun] = (), accept: Collection[str] = ()) -> None:
+        self.trial_names: list[str] = []
+        for run in runs:
+            self.trial_names += [each.trial.name for _position, each in _usable_trials(run)]
+
+        self.to_review: list[Suspect] = []
+        """The differences to review that are not accepted."""
+        self.wrong_again: dict[str, Suspect] = {}
+        """The suspects with any other symptom, by the name of their trial."""
+        for suspect in _suspects(runs, accept):
+            if not suspect.symptom.is_to_review:
+                self.wrong_again[suspect.name] = suspect
+            elif not suspect.key.accepted_as(accept):
+                self.to_review.append(suspect)
 
 
-def _suspects(
-    search: Search, judged: Sequence[JudgedInstance], accept: Collection[str]
-) -> tuple[list[Suspect], list[Suspect]]:
-    """Return the suspects among the trials of the plan, and the suspects among the repetitions.
-
-    A trial whose symptoms are all accepted is included, so that the caller can count it for its key.
-    """
-    in_plan: list[Suspect] = []
-    in_repetitions: list[Suspect] = []
-    for number, position, judgement in _counted(search, judged):
-        if judgement.symptom:
-            warm_up = judged[number].reference.warm_up
-            suspects = open_suspects(judgement, warm_up, accept)
-            if not suspects:
-                suspects = [suspect_of(judgement.trial, judgement.symptom, warm_up)]
-            found = in_repetitions if search.runs[number].repeats else in_plan
-            for suspect in suspects:
-                found.append(replace(suspect, run=number, position=position))
-    return in_plan, in_repetitions
-
-
-def _after_repetitions(suspects: list[Suspect], repeated: _Repeated) -> Iterator[Suspect]:
+def _after_repetitions(suspects: list[Suspect], repetitions: _Repetitions) -> Iterator[Suspect]:
     """Yield the suspects, with repetitions that went wrong in place of their originals.
 
     A repetition is more reliable, because it waits the full time for late work. In the plan, that wait is *cut short*
     if an earlier trial has waited for the same work in vain.
     """
     names = {suspect.name for suspect in suspects}
-    wrong_again = {name: suspect for name, suspect in repeated.items() if suspect}
-    only_in_repetition = [suspect for name, suspect in wrong_again.items() if name not in names]
+    other_names = dict.fromkeys(name for name in repetitions.trial_names if name not in names)
+    wrong_again = repetitions.wrong_again
+    only_in_repetition = [wrong_again[name] for name in other_names if name in wrong_again]
     for group in group_by_cause(suspects + only_in_repetition).values():
-        repetitions = [wrong_again[suspect.name] for suspect in group if suspect.name in wrong_again]
-        if repetitions:
-            yield from _corrected(group, repetitions[0])
+        of_group = [wrong_again[suspect.name] for suspect in group if suspect.name in wrong_again]
+        if of_group:
+            yield from _corrected(group, of_group[0])
         else:
             yield from group
 
@@ -184,21 +145,24 @@ def _corrected(group: list[Suspect], repetition: Suspect) -> Iterator[Suspect]:
             yield suspect
 
 
-def _finding(cause: Cause, group: list[Suspect], repeated: _Repeated, search: Search) -> Finding:
-    """Return the finding for one cause. It fails the search only if it is confirmed and its symptom has no doubt."""
-    confirmed = [suspect for suspect in group if repeated.get(suspect.name)]
+# From a group of suspects to its finding.
+
+
+def _finding(cause: Cause, group: list[Suspect], repetitions: _Repetitions, search: Search) -> Finding:
+    """Return the finding for one cause. It fails the search only if it is confirmed and its symptom is proven."""
+    confirmed = [suspect for suspect in group if suspect.name in repetitions.wrong_again]
     first = confirmed[0] if confirmed else group[0]
     symptom = first.symptom
-    is_proven = confirmed or _needs_no_repetition(symptom, search)
+    is_confirmed = confirmed or _needs_no_repetition(symptom, search)
     return Finding(
         title=symptom.title,
-        verdict="fail" if is_proven and not symptom.doubt else "unknown",
+        verdict="fail" if is_confirmed and symptom.is_proven else "unknown",
         cause=str(cause),
         keys=keys_of(group),
-        question=symptom.doubt if symptom.is_question else "",
+        question=symptom.question,
         requests=_requests_of(group),
         faults=list(dict.fromkeys(suspect.name for suspect in (first, *group))),
-        details=[*symptom.details, *symptom.advice, *_doubts(first, group, repeated, search)],
+        details=[*symptom.details, *symptom.advice, *_doubts(first, group, repetitions, search)],
         subjects=symptom.subjects,
         rows=_rows(first, group),
         remedy=first.remedy,
@@ -218,7 +182,7 @@ def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Fi
     # Only the first suspect is shown, so we offer no keys that would accept columns which the user has not seen.
     shows_all_columns = all(each.key.subjects <= first.key.subjects for each in group.suspects)
     return replace(
-        _finding(Cause("to review", frozenset(group.ignore)), [shown], repeated={}, search=search),
+        _finding(Cause("to review", frozenset(group.ignore)), [shown], _Repetitions(), search),
         keys=keys_of(group.suspects) if shows_all_columns else [],
         question=f"Does the difference in {', '.join(group.ignore)} matter?",
         ignore=[*expect.ignore, *group.ignore],
@@ -226,6 +190,12 @@ def _review(group: ReviewGroup, search: Search, expect: ApplicationExpect) -> Fi
         requests=_requests_of(group.suspects),
         faults=list(dict.fromkeys(each.name for each in group.suspects)),
     )
+
+
+def _urgency(finding: Finding) -> tuple[bool, bool, bool]:
+    """Return a key that sorts failures first and questions last. Differences to review lead the questions."""
+    is_review = bool(finding.ignore)
+    return finding.verdict != "fail", bool(finding.question), not is_review
 
 
 def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
@@ -236,18 +206,18 @@ def _needs_no_repetition(symptom: Symptom, search: Search) -> bool:
     return symptom.kind == "stuck"
 
 
-def _doubts(first: Suspect, group: list[Suspect], repeated: _Repeated, search: Search) -> Iterator[str]:
+def _doubts(first: Suspect, group: list[Suspect], repetitions: _Repetitions, search: Search) -> Iterator[str]:
     """Yield the sentences that say why a finding is not certain."""
     if first.symptom.is_question:
-        if first.symptom.leftovers and len(keys_of(group)) > 1:
+        if first.symptom.is_about_abort and len(keys_of(group)) > 1:
             yield "Other trials left something else. Each line below allows one ending, so add only the right ones."
         return
     if first.symptom.doubt:
         yield first.symptom.doubt
-    if not any(suspect.name in repeated for suspect in group):
+    if not any(suspect.name in repetitions.trial_names for suspect in group):
         why = search.why_not_repeated or "its message did not come, or it was no suspect during the search"
         yield f"It was not repeated on new servers: {as_sentence(why)}"
-    elif not repeated.get(first.name):
+    elif first.name not in repetitions.wrong_again:
         yield "It did not happen again on new servers, so it needs an earlier fault or a rare order."
 
 
@@ -261,7 +231,7 @@ def _requests_of(group: list[Suspect]) -> list[str]:
 def _rows(suspect: Suspect, group: list[Suspect]) -> list[tuple[str, str, str]]:
     """Return the table of differences with its heading, or nothing if the title already lists the leftovers."""
     symptom = suspect.symptom
-    if symptom.leftovers or not symptom.differences:
+    if symptom.is_about_abort or not symptom.differences:
         return []
     if symptom.kind == "stays wrong":
         when = "afterwards"

@@ -3,11 +3,8 @@
                     with the fault    without a fault
     totals.votes    +2 (5 -> 7)       +1 (1 -> 2)         "totals.votes rose by 2. Without a fault, it rises by 1."
 
-Nothing is decided here. Each line shows one `Deviation`, from `rules/deviations.py`.
-
-A deviation has the *surplus* rows, which only the trial has, for the left column, and the *missing* rows, which only
-the correct result has, for the right. Its *path* is a column or a JSON field. A *step* is by how much a value has
-moved. Each sentence is formatted again later, so `{{}}` in an f-string below is the place for "Without a fault".
+Nothing is decided here. Each line shows one `Deviation` (`rules/deviations.py`), with its surplus rows in the left
+column, and its missing rows in the right.
 """
 
 from collections import Counter
@@ -27,15 +24,18 @@ from chaosctl.applications.oracle.rules.deviations import (
     projected_at,
     readable_paths,
 )
-from chaosctl.applications.records.trials import TIME, Change, Moment
+from chaosctl.applications.records.changes import CALL_LABEL, ROW_REFERENCE, TIME, Change, Moment
+from chaosctl.applications.reference.cells import TOLERANCE_S
 from chaosctl.applications.reference.comparison import DataComparison
-from chaosctl.applications.reference.projections import Delta, step_s
-from chaosctl.applications.reference.rows import CALL_LABEL, DIGEST_MARK, ROW_REFERENCE, TOLERANCE_S, WORD
+from chaosctl.applications.reference.projections import Delta
+from chaosctl.applications.reference.redaction import DIGEST_MARK, WORD
+from chaosctl.applications.reference.times import step_s
 from chaosctl.support.text import plural, shorten
 
 MAX_SHOWN_CHARS = 70
 MAX_NAMES = 3
 
+_UNCHANGED = "unchanged"
 _NOUNS = {"table": "row", "redis": "key", "effect": "ID", "call": "call", "mail": "mail"}
 _VERBS = {"new": ("gained", "gains"), "changed": ("changed in", "changes in"), "gone": ("lost", "loses")}
 """The words for each verb of a change: in the past tense for the trial, and in the present for the reference run."""
@@ -50,21 +50,35 @@ class DifferenceLine(msgspec.Struct, frozen=True):
     actual: str
     expected: str
     sentence: str
-    """The line as a sentence, with `{}` for the *ending* with which the trial was compared: "Without a fault"."""
+    """A template for `as_sentence`."""
     trend: Trend
 
-    def staying(self) -> "DifferenceLine":
+    def as_sentence(self, ending: str) -> str:
+        """Return the line as a sentence, given what the trial was compared with, such as "Without a fault"."""
+        return self.sentence.format(ending)
+
+    def as_stuck_status(self) -> "DifferenceLine":
         """Return this line with the wording "stays ...", for a status that should have been replaced."""
-        sentence = f"{_escaped(self.name)} stays {_escaped(self.actual)}. {{}}, it is {_escaped(self.expected)}."
+        sentence = _contrast(f"{self.name} stays {self.actual}", usually=f"is {self.expected}")
         return msgspec.structs.replace(self, sentence=sentence)
 
-    def against(self, ending: str) -> "DifferenceLine":
+    def with_own_ending(self, ending: str) -> "DifferenceLine":
         """Return this line with its own ending written into it, for a table whose heading names a different ending."""
-        sentence = _escaped(self.sentence.format(ending))
+        sentence = _verbatim(self.as_sentence(ending))
         return msgspec.structs.replace(self, expected=f"{self.expected} ({ending.lower()})", sentence=sentence)
 
 
-def differences_of(deviations: Sequence[Deviation], comparison: DataComparison) -> list[DifferenceLine]:
+def _contrast(happened: str, *, usually: str) -> str:
+    """Return a template with a place for the ending, such as "totals.votes rose by 2. {}, it rises by 1."."""
+    return _verbatim(happened) + ". {}, it " + _verbatim(usually) + "."
+
+
+def _verbatim(text: str) -> str:
+    """Return a template that gives just this text, even if it has braces, as the key "cart:{id}" does."""
+    return text.replace("{", "{{").replace("}", "}}")
+
+
+def lines_of(deviations: Sequence[Deviation], comparison: DataComparison) -> list[DifferenceLine]:
     """Return one line for each deviation."""
     return [_line(deviation, comparison) for deviation in deviations]
 
@@ -89,7 +103,7 @@ def _line(deviation: Deviation, comparison: DataComparison) -> DifferenceLine:
 
 def _swapped_values(deviation: SwappedValues, comparison: DataComparison) -> DifferenceLine:
     table, rows = deviation.table, deviation.rows
-    actual, expected = _contrasted(
+    actual, expected = _side_by_side(
         _common_cells(rows.surplus[:1], comparison), _common_cells(rows.missing[:1], comparison)
     )
     return DifferenceLine(
@@ -97,14 +111,14 @@ def _swapped_values(deviation: SwappedValues, comparison: DataComparison) -> Dif
         name=f"{table}, one of the rows",
         actual=actual,
         expected=expected,
-        sentence=f"{_escaped(table)} has the usual values in the wrong rows.",
+        sentence=_verbatim(f"{table} has the usual values in the wrong rows."),
         trend=deviation.trend,
     )
 
 
 def _wrong_values(deviation: WrongValues, comparison: DataComparison) -> DifferenceLine:
     rows, path, name = deviation.rows, deviation.path, deviation.column
-    actual, expected = _contrasted(_column_values(path, rows.surplus), _column_values(path, rows.missing))
+    actual, expected = _side_by_side(_column_values(path, rows.surplus), _column_values(path, rows.missing))
     actual_steps = _steps_at(path, rows.surplus, comparison)
     expected_steps = _steps_at(path, rows.missing, comparison)
     are_all_steps = len(actual_steps) + len(expected_steps) == len(rows.changes)
@@ -112,9 +126,9 @@ def _wrong_values(deviation: WrongValues, comparison: DataComparison) -> Differe
         did = _steps_text(actual_steps, "rose by", "fell by")
         does = _steps_text(expected_steps, "rises by", "falls by")
     else:
-        did = "did not change" if actual == "unchanged" else f"is {_escaped(actual)}"
-        does = f"is {_escaped(expected)}"
-    sentence = f"{_escaped(name)} {did}. {{}}, it {does}."
+        did = "did not change" if actual == _UNCHANGED else f"is {actual}"
+        does = f"is {expected}"
+    sentence = _contrast(f"{name} {did}", usually=does)
     return DifferenceLine(deviation.table, name, actual, expected, sentence, deviation.trend)
 
 
@@ -129,19 +143,19 @@ def _missing_update(deviation: MissingUpdate, comparison: DataComparison) -> Dif
     rows, path, name = deviation.rows, deviation.path, deviation.column
     expected = _short(", ".join(_column_values(path, rows.missing)))
     steps = _steps_at(path, rows.missing, comparison)
-    does = _steps_text(steps, "rises by", "falls by") if steps else f"is {_escaped(expected)}"
-    sentence = f"{_escaped(name)} did not change. {{}}, it {does}."
-    return DifferenceLine(deviation.table, name, "unchanged", expected, sentence, deviation.trend)
+    does = _steps_text(steps, "rises by", "falls by") if steps else f"is {expected}"
+    sentence = _contrast(f"{name} did not change", usually=does)
+    return DifferenceLine(deviation.table, name, _UNCHANGED, expected, sentence, deviation.trend)
 
 
 def _extra_update(deviation: ExtraUpdate) -> DifferenceLine:
     update = deviation.rows.surplus[0]
     path, name = deviation.path, deviation.column
-    step = update.step_at(path)
+    step = update.delta_at(path)
     direction = "above" if step > 0 else "below"
     did = f"ends {abs(step):.12g} {direction} its old value"
-    sentence = f"{_escaped(name)} {did}. {{}}, it does not change."
-    return DifferenceLine(deviation.table, name, cell_text(update, path), "unchanged", sentence, deviation.trend)
+    sentence = _contrast(f"{name} {did}", usually="does not change")
+    return DifferenceLine(deviation.table, name, cell_text(update, path), _UNCHANGED, sentence, deviation.trend)
 
 
 def _wrong_count(deviation: WrongCount, comparison: DataComparison) -> DifferenceLine:
@@ -159,16 +173,16 @@ def _wrong_count(deviation: WrongCount, comparison: DataComparison) -> Differenc
     if example.store == "effect" and example.verb == "new":
         sentence = _effect_sentence(example.table, actual_count, expected_count)
     else:
-        actual = _number_text(actual_count, noun)
-        if deviation.allowed_count:
-            actual += f", not counting {deviation.allowed_count} more"
-        sentence = f"{_escaped(example.table)} {did} {actual}. {{}}, it {does} {_number_text(expected_count, noun)}."
-    surplus, missing = _contrasted(_common_cells(rows.surplus, comparison), _common_cells(rows.missing, comparison))
+        actual = _rows_phrase(actual_count, noun)
+        if deviation.excused_count:
+            actual += f", not counting {deviation.excused_count} more"
+        sentence = _contrast(f"{example.table} {did} {actual}", usually=f"{does} {_rows_phrase(expected_count, noun)}")
+    surplus, missing = _side_by_side(_common_cells(rows.surplus, comparison), _common_cells(rows.missing, comparison))
     return DifferenceLine(
         table=example.table,
         name=name,
-        actual=_count_text(actual_count, len(rows.surplus), surplus),
-        expected=_count_text(expected_count, len(rows.missing), missing),
+        actual=_count_cell(actual_count, len(rows.surplus), surplus),
+        expected=_count_cell(expected_count, len(rows.missing), missing),
         sentence=sentence,
         trend=deviation.trend,
     )
@@ -180,14 +194,14 @@ def _effect_sentence(effect: str, actual_count: int, expected_count: int) -> str
 
     did = f"happened {times(actual_count)}" if actual_count else "did not happen"
     does = f"happens {times(expected_count)}" if expected_count else "does not happen"
-    return f'"{_escaped(effect)}" {did}. {{}}, it {does}.'
+    return _contrast(f'"{effect}" {did}', usually=does)
 
 
-def _number_text(count: int, noun: str) -> str:
+def _rows_phrase(count: int, noun: str) -> str:
     return f"{count} {plural(count, noun)}" if count else f"no {noun}"
 
 
-def _count_text(count: int, unmatched_count: int, cells: str) -> str:
+def _count_cell(count: int, unmatched_count: int, cells: str) -> str:
     """Return a number of rows, with the values of those that the other side lacks: "3 (1 only here: amount 30)"."""
     if not cells:
         return str(count)
@@ -198,7 +212,7 @@ def _count_text(count: int, unmatched_count: int, cells: str) -> str:
 # Values as text.
 
 
-def _contrasted(actual: list[str], expected: list[str]) -> tuple[str, str]:
+def _side_by_side(actual: list[str], expected: list[str]) -> tuple[str, str]:
     """Return a short text for the actual items, and another for the expected items.
 
     Shortening must not hide the difference. So each text begins with the items that the other list lacks, and has room
@@ -254,7 +268,7 @@ def names_text(names: Sequence[str]) -> str:
 def cell_text(change: Change, path: str) -> str:
     """Return a cell as a report shows it, such as `+2 (5 -> 7)`, `30 days later` or `"paid"`."""
     if path not in change.cells:
-        return "NULL" if change.verb == "new" else "unchanged"
+        return "NULL" if change.verb == "new" else _UNCHANGED
     old, new = change.cells[path]
     if step := step_s(old, new):
         return _time_text(step, "later", "earlier")
@@ -292,8 +306,3 @@ def _time_text(seconds: float, forwards: str, backwards: str) -> str:
 
 def _short(text: str) -> str:
     return shorten(text, MAX_SHOWN_CHARS)
-
-
-def _escaped(text: str) -> str:
-    """Return a text that survives the `format` of a sentence, even if it is a key such as "cart:{id}"."""
-    return text.replace("{", "{{").replace("}", "}}")

@@ -1,15 +1,10 @@
-"""Where should the user look for the bug? At the deciding statements, the commits that lasted, and the stack traces.
+"""Where should the user look for the bug? At a few statements, at the commits that lasted, and at the stack traces.
 
-A trial may have hundreds of messages, each of which is a `Hop` here. A finding shows only a few, with notes such as
-"commit 1 of 3, fault at its answer, lasted". A commit has *lasted* if the database has carried it out, whether or not
-its answer arrived. A statement is *deciding* if it commits a write to the wrong data, or is the last commit before the
-fault. It is a *clue* if it writes that data, or is the first of its kind to read that data.
+A trial may have hundreds of messages, each of which is a `Hop`. A finding shows only a few, each with a note:
 
-chaosctl never guesses a line of code. Each stack trace was logged by the program, either in a trial of the finding or
-after a reset at the very same message.
-
-A call `is_hit` if the fault met it or its answer, and has a `fault` only in the first case. Its `attempt` is 0 until
-the client retries. Its `fate` is what the receiver did with it, where "empty" is a success that found no row.
+    api -> db    INSERT orders
+    api -> db    COMMIT             commit 1 of 2, fault at its answer, lasted
+    api -> db    INSERT receipts    never sent
 """
 
 import math
@@ -25,34 +20,27 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.request_flow import CLIENT, Hop
 from chaosctl.applications.experiment.trials import DelayTrial, FailoverTrial, HoldTrial, RaceTrial
-from chaosctl.applications.records.exploration import Finding, LoggedTrace, Statement
+from chaosctl.applications.oracle.wording.stacks import stacks_of
+from chaosctl.applications.records.events import TrialEnded, WarmedUp
+from chaosctl.applications.records.exploration import Finding, Statement
 from chaosctl.applications.records.flow import trial_flow
-from chaosctl.applications.records.trials import (
-    MAX_TRIAL_MESSAGES,
-    ResetTried,
-    StackFrame,
-    StackTrace,
-    Trial,
-    TrialEnded,
-    UsualMessage,
-    WarmedUp,
-)
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, Trial
+from chaosctl.applications.records.warm_up import UsualMessage
+from chaosctl.applications.reference.table_names import is_among
 from chaosctl.faults.network.labelled import has_label
 from chaosctl.support.text import plural
 
 MAX_STATEMENTS = 8
 MAX_UNSENT = 3
-MAX_TRACES = 3
 
 
 class _Relevance(IntEnum):
-    """Why a message is worth showing. If there are too many messages, those with the lowest values are kept."""
+    """How much a message deserves one of the places in a finding. The most relevant sort first."""
 
-    AT_FAULT = 0
-    DECIDING = 1
-    RELATED = 2
-    OTHER_STEP = 3
+    HIGHEST = 0
+    HIGH = 1
+    MEDIUM = 2
+    LOW = 3
 
 
 def with_places(finding: Finding, recording: Recording, recordings: Sequence[Recording]) -> Finding:
@@ -78,7 +66,7 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
         finding,
         statements=sent + unsent[:MAX_UNSENT],
         commits=commits.sentence(has_retry=len(trial.answers) > 1),
-        stacks=_stacks(trial, finding.faults, recordings),
+        stacks=stacks_of(trial, trial_names=finding.faults, recordings=recordings),
     )
 
 
@@ -97,7 +85,8 @@ def _without_startup(calls: list[Hop], expected: list[UsualMessage]) -> list[Hop
     after_crash = next((position + 1 for position, hop in enumerate(calls) if hop.is_hit), 0)
     kept = calls[:after_crash]
     for hop in calls[after_crash:]:
-        is_relevant = hop.is_clue or _relevance(hop) in (_Relevance.DECIDING, _Relevance.RELATED)
+        touches_wrong_data = hop.is_clue
+        is_relevant = touches_wrong_data or _relevance(hop) in (_Relevance.HIGH, _Relevance.MEDIUM)
         if is_relevant or any(_matches(hop, message) for message in expected):
             kept.append(hop)
     return kept
@@ -115,30 +104,32 @@ def _calls_to_show(calls: list[Hop], trial: Trial) -> list[Hop]:
     seen = set()
     for position, hop in enumerate(calls):
         # A statement is shown again if it comes in a retry of the client or the program, or if the fault hits it.
-        identity = hop.sender, hop.receiver, hop.sql or hop.label, hop.attempt > 0, hop.is_repeated, hop.is_hit
+        identity = hop.sender, hop.receiver, hop.sql or hop.label, _is_in_retry(hop), hop.is_repeated, hop.is_hit
         relevance = _relevance(hop)
         if relevance is not None and identity not in seen:
             relevance_at[position] = relevance
             seen.add(identity)
-    if isinstance(trial.fault, RaceTrial) and calls[hit].fault:  # The race held the call itself, and not its answer.
-        relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.AT_FAULT)
+    if isinstance(trial.fault, RaceTrial) and _is_hit_itself(calls[hit]):
+        relevance_at |= dict.fromkeys(_racing_reads(calls, hit), _Relevance.HIGHEST)
     best_first = sorted(relevance_at, key=lambda position: (relevance_at[position], abs(position - hit)))
     return [calls[position] for position in sorted(best_first[:MAX_STATEMENTS])]
 
 
 def _relevance(hop: Hop) -> _Relevance | None:
+    """Return None for a call that is not worth showing. A commit `is_deciding` if it may explain the outcome."""
     if hop.is_hit:
-        return _Relevance.AT_FAULT
-    is_first_attempt = not hop.attempt
+        return _Relevance.HIGHEST
+    is_first_attempt = not _is_in_retry(hop)
     rolls_back_branch = hop.label in ("ROLLBACK PREPARED", "XA ROLLBACK")  # Of a two-phase commit.
     if rolls_back_branch or (hop.is_deciding and is_first_attempt):
-        return _Relevance.DECIDING
-    if hop.is_deciding or (hop.is_clue and not hop.is_read):
-        return _Relevance.RELATED
+        return _Relevance.HIGH
+    writes_wrong_data = hop.is_clue and not hop.is_read
+    if hop.is_deciding or writes_wrong_data:
+        return _Relevance.MEDIUM
     writes_or_locks = hop.label.startswith(("INSERT", "UPDATE", "DELETE")) or hop.label.endswith("FOR UPDATE")
     may_change_data = writes_or_locks or hop.commits or not hop.sql  # Outside SQL, any call counts.
     if may_change_data and is_first_attempt:
-        return _Relevance.OTHER_STEP
+        return _Relevance.LOW
     return None
 
 
@@ -198,8 +189,7 @@ def _sql_by_label(recording: Recording) -> dict[str, set[str]]:
     return texts
 
 
-def _matches(hop: Hop, expected: UsualMessage) -> bool:
-    return (hop.sender, hop.receiver) == (expected.source, expected.dest) and fnmatchcase(hop.label, expected.label)
+# Commits, and the note beside each statement.
 
 
 class _Commits:
@@ -211,7 +201,7 @@ class _Commits:
     def __init__(self, calls: list[Hop], expected: list[UsualMessage], trial: Trial) -> None:
         self._trial = trial
         self._expected = [each for each in expected if each.commits and each.is_sql and not each.is_answer]
-        self._sent = [hop for hop in calls if hop.commits and hop.sql and not hop.attempt]
+        self._sent = [hop for hop in calls if hop.commits and hop.sql and not _is_in_retry(hop)]
         self._numbers = self._match_commits(calls)
 
     def _match_commits(self, calls: list[Hop]) -> dict[int, int]:
@@ -229,14 +219,14 @@ class _Commits:
                 continue
             numbers[hop.id] = number
             # Only a commit that has lasted uses its number up, because the program may try any other commit again.
-            if hop.fate in ("confirmed", "empty"):
+            if _has_lasted(hop):
                 del unmatched[number]
         return numbers
 
     def note(self, hop: Hop) -> str:
         """Return what became of a message, such as "commit 1 of 3, fault at its answer, lasted"."""
         parts = []
-        if hop.attempt:
+        if _is_in_retry(hop):
             parts.append("retry")
         if hop.id in self._numbers:
             parts.append(f"commit {self._numbers[hop.id]} of {len(self._expected)}")
@@ -250,7 +240,7 @@ class _Commits:
         """Return which commits lasted, or "" if there is nothing to count or the fate of a commit is not known."""
         if not self._expected or any(hop.fate == "unknown" for hop in self._sent):
             return ""
-        lasted = [hop for hop in self._sent if hop.fate in ("confirmed", "empty")]
+        lasted = [hop for hop in self._sent if _has_lasted(hop)]
         numbers = sorted(self._numbers[hop.id] for hop in lasted if hop.id in self._numbers)
         when = "Before the retry" if has_retry else "In this trial"
         which = f"{plural(len(numbers), 'commit')} {_ranges(numbers)}" if numbers else "no commit"
@@ -261,7 +251,7 @@ class _Commits:
 
 
 def _fault_text(hop: Hop, trial: Trial) -> str:
-    if not hop.fault:
+    if not _is_hit_itself(hop):
         return "fault at its answer"
     # A failover holds only the message of its trigger. The failed replica may lose further messages.
     if isinstance(trial.fault, FailoverTrial):
@@ -289,57 +279,23 @@ def _ranges(numbers: list[int]) -> str:
     return " and ".join(ranges)
 
 
-# Stack traces.
+# Questions about one call.
 
 
-def _stacks(trial: Trial, names: list[str], recordings: Sequence[Recording]) -> list[LoggedTrace]:
-    """Return the distinct stack traces of a finding, whose trials have these `names`.
-
-    Each trace leaves out the outer frames that an earlier trace has already shown.
-    """
-    trials = []
-    for recording in recordings:
-        trials += [event.trial for event in events_of(recording, TrialEnded)]
-    for recording in recordings:
-        trials += [event.trial for event in events_of(recording, ResetTried)]
-    injected = [each for each in trials if not each.not_injected_reason]
-
-    logged: list[LoggedTrace] = []
-    known: set[StackFrame] = set()
-    for trace, occasion in _traces(trial, names, injected):
-        new_positions = [position for position, frame in enumerate(trace.frames) if frame not in known]
-        if new_positions:
-            # The innermost frame comes first.
-            up_to_last_new = trace.frames[: new_positions[-1] + 1]
-            logged.append(LoggedTrace(trace.service, trace.error, up_to_last_new, occasion))
-            known.update(trace.frames)
-    return logged[:MAX_TRACES]
+def _matches(hop: Hop, expected: UsualMessage) -> bool:
+    return (hop.sender, hop.receiver) == (expected.source, expected.dest) and fnmatchcase(hop.label, expected.label)
 
 
-def _traces(trial: Trial, names: list[str], others: list[Trial]) -> Iterator[tuple[StackTrace, str]]:
-    """Yield each trace with words for when it was logged, the trace nearest to the fault first.
-
-    If chaosctl has provoked a trace only to find the line of a message, those words and the trace's error are empty.
-    """
-    for other in others:
-        # This is the extra reset at the same message, which is made if the trial itself logs no useful trace.
-        if other.fault == trial.reset_for_stacks and (trace := _trace_at_fault(other)):
-            yield replace(trace, error=""), ""
-    if trace := _trace_at_fault(trial):
-        yield trace, "in this trial"
-    for trace in trial.stacks.first_attempt:
-        yield trace, "in this trial"
-    for trace in trial.stacks.retries:
-        yield trace, "during the retry"
-    for other in others:
-        is_reset_of_finding = other.name in names and other.fault.is_reset
-        if is_reset_of_finding and (trace := _trace_at_fault(other)):
-            yield trace, "in another trial of this finding"
+def _is_hit_itself(hop: Hop) -> bool:
+    """Return whether the fault met the call. `is_hit` is also true if the fault met only its answer."""
+    return hop.fault is not None
 
 
-def _trace_at_fault(trial: Trial) -> StackTrace | None:
-    """Return the first trace of the program whose message was hit, if any."""
-    for trace in trial.stacks.first_attempt:
-        if trial.fault.trigger and trace.service in trial.fault.link:
-            return trace
-    return None
+def _is_in_retry(hop: Hop) -> bool:
+    """Return whether the client had already sent its request again."""
+    return hop.attempt > 0
+
+
+def _has_lasted(commit: Hop) -> bool:
+    """Return whether the database has carried a commit out, even if it found no row or its answer was lost."""
+    return commit.fate in ("confirmed", "empty")

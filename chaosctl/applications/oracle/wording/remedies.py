@@ -13,8 +13,9 @@ from typing import NamedTuple
 from chaosctl.applications.oracle.rules.anomalies import SymptomKind
 from chaosctl.applications.oracle.rules.harm import DataHarm
 from chaosctl.applications.oracle.wording.symptoms import Symptom
-from chaosctl.applications.records.trials import KnownRequest, Trial, UsualMessage, WarmUp
-from chaosctl.applications.reference.behavior import is_among
+from chaosctl.applications.records.trials import Trial
+from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, WarmUp
+from chaosctl.applications.reference.table_names import is_among
 
 _ONE_TRANSACTION = "Make these writes in one transaction, and answer with a success only after its commit."
 _OUTBOX = "Commit a record of the remaining work with the data (an outbox), and retry that work until it is confirmed."

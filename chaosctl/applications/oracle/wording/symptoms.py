@@ -7,28 +7,23 @@ Most titles have three parts:
     totals.votes rose by 2. Without a fault, it rises by 1.     `differences.py`
 
 The template for all but the first part stands beside its invariant, in `rules/invariants.py`.
-
-An *anomaly* is a violated invariant. An *ending* is a correct way to end with which the trial was compared, such as
-"Without a fault" above (`rules/endings.py`).
-
-A *difference to review* is in data of which the user has not said whether it matters. In an *abort*, the application
-gives a request up, and must undo its work. *Partial work* is what a failed attempt has left beside a successful one.
 """
 
 from collections.abc import Iterable
+from enum import IntEnum, auto
 from itertools import chain
 from typing import NamedTuple
 
 import msgspec
 
 from chaosctl.applications.oracle.rules import invariants
-from chaosctl.applications.oracle.rules.anomalies import BrokenInvariant, SymptomKind
-from chaosctl.applications.oracle.rules.deviations import Deviation, SwappedValues, WrongCount, deviations_of
+from chaosctl.applications.oracle.rules.anomalies import ANSWERS, SymptomKind, TrialAnomaly
+from chaosctl.applications.oracle.rules.deviations import SwappedValues, WrongCount, deviations_from
 from chaosctl.applications.oracle.rules.diagnosis import Diagnosis
 from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.oracle.rules.harm import DataHarm, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between
-from chaosctl.applications.oracle.wording.differences import DifferenceLine, cell_text, differences_of, names_text
+from chaosctl.applications.oracle.wording.differences import DifferenceLine, cell_text, lines_of, names_text
 from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
@@ -37,6 +32,18 @@ from chaosctl.applications.reference.names import is_inside
 DEADLINE_ADVICE = "It was still so when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."
 
 REVIEW_QUESTION = "Does that difference matter?"
+
+
+class Certainty(IntEnum):
+    """How certain it is that a symptom is a bug, the most certain first."""
+
+    PROVEN = auto()
+    IN_DOUBT = auto()
+    """The evidence is not conclusive, for example because work may still come."""
+    TO_REVIEW = auto()
+    """Data differs, and the user is asked whether that data matters."""
+    OTHER_QUESTION = auto()
+    """The user is asked whether the behavior is intended."""
 
 
 class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -68,9 +75,39 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     advice: list[str] = []
     """What to change in the experiment if this is no bug."""
     doubt: str = ""
-    """Why this may be no bug. Empty if it is proven."""
+    """Why this may be no bug: what the evidence lacks, or else the `question`. Empty if it is proven."""
     is_question: bool = False
-    """Whether the user must decide. `doubt` then holds the question."""
+    """Whether the user must decide."""
+
+    @property
+    def certainty(self) -> Certainty:
+        if self.is_to_review:
+            return Certainty.TO_REVIEW
+        if self.is_question:
+            return Certainty.OTHER_QUESTION
+        return Certainty.PROVEN if self.is_proven else Certainty.IN_DOUBT
+
+    @property
+    def is_proven(self) -> bool:
+        return not self.doubt
+
+    @property
+    def is_to_review(self) -> bool:
+        return bool(self.choices)
+
+    @property
+    def question(self) -> str:
+        """What the user is asked, or ""."""
+        return self.doubt if self.is_question else ""
+
+    @property
+    def is_about_abort(self) -> bool:
+        """Whether the application gave a request up, and only the user can tell whether its `leftovers` may stay."""
+        return bool(self.leftovers)
+
+    @property
+    def is_about_answers(self) -> bool:
+        return self.subjects == [ANSWERS]
 
     def about(self, names: list[str]) -> "Symptom":
         """Return this symptom with the differences in these tables and columns first, also in its title."""
@@ -79,64 +116,72 @@ class Symptom(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         lines = sorted(self.differences, key=lambda line: (line.table not in tables, not is_inside(line.name, names)))
         title = self.title
         if self.title_parts:
-            before, after = self.title_parts
-            title = before + lines[0].sentence.format(self.compared_with) + after
+            opening, closing = self.title_parts
+            title = opening + lines[0].as_sentence(self.compared_with) + closing
         return msgspec.structs.replace(self, title=title, differences=lines)
 
 
 def symptom_of(diagnosis: Diagnosis, analysis: TrialAnalysis) -> Symptom:
     """Put a diagnosis into words: a title, further sentences, and the lines of the table of differences."""
-    anomaly, trial = diagnosis.anomaly, analysis.trial
-    differences = _differences(anomaly, diagnosis.deviations, analysis)
-    facts = _facts(anomaly, differences, diagnosis.subjects, trial)
-
-    if between := diagnosis.partial_work:
-        title = _Title(_title_of_partial_work(between, analysis))
-        where = ""
-        details = _first_differences(between, analysis)
-    else:
-        title = _title_of(anomaly, facts, analysis)
-        where = _wrong_tables_text(differences)
-        details = _details(anomaly, analysis)
-    if differences or trial.race:
-        details += how_held(trial)
-    details += absence_details(trial, is_repeated=anomaly.type is invariants.TOO_MUCH)
-    # If other endings fit just as well, add the lines that only they have, each marked with its ending.
-    for diff in anomaly.other_endings:
-        shown = {line.name for line in differences}
-        differences += [
-            line.against(diff.ending) for line in _differences_from(diff, analysis) if line.name not in shown
-        ]
-    # The question of a review takes the field `doubt`, so a real doubt moves to the details.
-    if diagnosis.choices and diagnosis.doubt:
-        details.append(diagnosis.doubt)
+    anomaly = diagnosis.anomaly
+    lines = _table_lines(diagnosis, analysis)
+    title = _title(diagnosis, lines, analysis)
     question = REVIEW_QUESTION if diagnosis.choices else anomaly.type.question
-
-    # The title begins with the harm, such as "Acknowledged work is lost", only if the symptom is proven.
-    opening = title.opening
-    advice = []
-    if diagnosis.is_proven:
-        if diagnosis.harm:
-            opening = f"{diagnosis.harm}{where}. {opening}"
-        if diagnosis.may_need_longer_deadline:
-            advice.append(DEADLINE_ADVICE)
     return Symptom(
         kind=diagnosis.kind,
-        title=opening + title.difference + title.closing,
-        title_parts=[opening, title.closing] if title.difference else [],
+        title=title.opening + title.difference + title.closing,
+        title_parts=[title.opening, title.closing] if title.difference else [],
         harm=diagnosis.harm,
-        details=details,
+        details=_details(diagnosis, analysis),
         subjects=diagnosis.subjects,
-        differences=differences,
+        differences=_with_other_endings(lines, anomaly, analysis),
         compared_with=anomaly.ending.value,
-        leftovers=str(facts.get("leftovers", "")),
+        leftovers=str(anomaly.facts.get("leftovers", "")),
         names=sorted({*anomaly.names(analysis.comparison), *chain(*diagnosis.choices)}),
         choices=diagnosis.choices,
         may_be_late=diagnosis.may_be_late,
-        advice=advice,
+        advice=[DEADLINE_ADVICE] if diagnosis.is_proven and diagnosis.may_need_longer_deadline else [],
         doubt=question if diagnosis.is_question else diagnosis.doubt,
         is_question=diagnosis.is_question,
     )
+
+
+# The table of differences.
+
+
+def _table_lines(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[DifferenceLine]:
+    """Return a line for each deviation, beginning with the line that the title should quote."""
+    anomaly = diagnosis.anomaly
+    lines = lines_of(diagnosis.deviations, analysis.comparison)
+    if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
+        lines.sort(key=lambda line: line.table == anomaly.facts["table"])
+    elif anomaly.type is invariants.NOT_UNDONE:
+        put_back_too_far = reversed_columns(anomaly, analysis)
+        lines.sort(key=lambda line: line.name not in put_back_too_far)
+    elif anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
+        unfinished: set[str] = set()
+        for row in anomaly.rows.surplus:
+            unfinished.update(f"{row.table}.{path}" for path in analysis.unfinished_paths(row))
+        lines = [line.as_stuck_status() if line.name in unfinished else line for line in lines]
+        if anomaly.type is invariants.WORK_STUCK:
+            lines.sort(key=lambda line: line.name not in unfinished)
+    return lines
+
+
+def _with_other_endings(
+    lines: list[DifferenceLine], anomaly: TrialAnomaly, analysis: TrialAnalysis
+) -> list[DifferenceLine]:
+    """Return the lines, followed by those that only show against another ending that fits just as well."""
+    table = list(lines)
+    for diff in anomaly.other_endings:
+        shown = {line.name for line in table}
+        further = [line for line in _lines_against(diff, analysis) if line.name not in shown]
+        table += [line.with_own_ending(diff.ending) for line in further]
+    return table
+
+
+def _lines_against(diff: EndingDiff, analysis: TrialAnalysis) -> list[DifferenceLine]:
+    return lines_of(deviations_from(diff, analysis), analysis.comparison)
 
 
 # The title.
@@ -150,15 +195,29 @@ class _Title(NamedTuple):
     closing: str = ""
 
 
-def _title_of(anomaly: BrokenInvariant, facts: dict[str, object], analysis: TrialAnalysis) -> _Title:
+def _title(diagnosis: Diagnosis, lines: list[DifferenceLine], analysis: TrialAnalysis) -> _Title:
+    harm = _harm_text(diagnosis, lines)
+    if diagnosis.partial_work:
+        return _Title(harm + _title_of_partial_work(diagnosis.partial_work, analysis))
+    anomaly = diagnosis.anomaly
+    facts = _facts(anomaly, lines, diagnosis.subjects, analysis.trial)
     templates = anomaly.type.title.partition("{difference}")
     opening, difference, closing = (template.format_map(facts) for template in templates)
-    return _Title(opening, difference, closing + _missing_work_text(anomaly, analysis))
+    return _Title(harm + opening, difference, closing + _missing_work_text(anomaly, analysis))
 
 
-def _facts(
-    anomaly: BrokenInvariant, differences: list[DifferenceLine], subjects: list[str], trial: Trial
-) -> dict[str, object]:
+def _harm_text(diagnosis: Diagnosis, lines: list[DifferenceLine]) -> str:
+    """Return a beginning such as "Acknowledged work is lost (orders, stock). ", or "" if no harm is proven."""
+    if not (diagnosis.is_proven and diagnosis.harm):
+        return ""
+    tables = list(dict.fromkeys(line.table for line in lines))
+    # Only the user knows which of several tables matters most. The title of partial work names its tables anyway.
+    if len(tables) > 1 and not diagnosis.partial_work:
+        return f"{diagnosis.harm} ({names_text(tables)}). "
+    return f"{diagnosis.harm}. "
+
+
+def _facts(anomaly: TrialAnomaly, lines: list[DifferenceLine], subjects: list[str], trial: Trial) -> dict[str, object]:
     """Return the values for the placeholders in the sentences of an `AnomalyType`."""
     return {
         "request": trial.requests[0],
@@ -166,7 +225,7 @@ def _facts(
         "gave_up": _how_aborted(anomaly, trial),
         "statuses": " and ".join(answer.status for answer in trial.answers),
         "subjects": ", ".join(subjects),
-        "difference": differences[0].sentence.format(anomaly.ending) if differences else "",
+        "difference": lines[0].as_sentence(anomaly.ending) if lines else "",
         "cell_value": cell_text(*anomaly.cell) if anomaly.cell else "",
         **anomaly.facts,
     }
@@ -192,44 +251,37 @@ def _how_sent(trial: Trial) -> str:
     return f"{trial.requests[0]}, {how}"
 
 
-def _how_aborted(anomaly: BrokenInvariant, trial: Trial) -> str:
+def _how_aborted(anomaly: TrialAnomaly, trial: Trial) -> str:
     """Return the words for an abort. They are cautious if a client got a success, as only the rows then suggest it."""
     if all(answer.is_error or answer.is_refusal for answer in trial.answers):
         return "it gave up"
     return "one attempt looks aborted" if anomaly.ending is Ending.ONE_UNDONE else "its work looks aborted"
 
 
-def _wrong_tables_text(differences: list[DifferenceLine]) -> str:
-    """Return " (orders, stock)" if several tables are wrong, because only the reader knows which matters most."""
-    tables = list(dict.fromkeys(difference.table for difference in differences))
-    return f" ({names_text(tables)})" if len(tables) > 1 else ""
-
-
-def _missing_work_text(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> str:
+def _missing_work_text(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> str:
     """Return what an abort lacks if the client got a success, because that client counts on the whole work."""
     is_refused = any(answer.is_refusal for answer in analysis.trial.answers)
     if anomaly.type is not invariants.NOT_UNDONE or is_refused or any(analysis.has_failed):
         return ""
-    without_fault = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
-    for diff in without_fault:
-        for difference in _differences_from(diff, analysis):
-            if difference.trend == "less":
-                return f" Nor is it done: {difference.sentence.format(diff.ending)}"
+    if no_fault := analysis.diff_for(Ending.NO_FAULT):
+        for line in _lines_against(no_fault, analysis):
+            if line.trend == "less":
+                return f" Nor is it done: {line.as_sentence(no_fault.ending)}"
     return ""
 
 
 def _title_of_partial_work(between: Between, analysis: TrialAnalysis) -> str:
-    """Return the title for a trial that violates `changes_match_an_ending`, and lies between two endings."""
+    """Return the title for a trial in which a failed attempt has left a part of its work beside a successful one."""
     sent = _how_sent(analysis.trial)
-    changed = _wrong_columns_text(between.none, analysis)
-    lacking = _wrong_columns_text(between.whole, analysis)
+    changed = _wrong_columns_text(between.lower, analysis)
+    lacking = _wrong_columns_text(between.upper, analysis)
     where = "there" if lacking == changed else f"in {lacking}"
     return f"{sent}: the failed attempt left changes in {changed}, but did not finish its work {where}."
 
 
 def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
     """Return a text that names each wrong table, or its first wrong column."""
-    deviations = deviations_of(diff.wrong, diff.expected, analysis)
+    deviations = deviations_from(diff, analysis)
     # A value that is merely different may be that of the retry, such as the next number of an invoice.
     relevant = [each for each in deviations if each.trend != "other"] or deviations
     name_by_table: dict[str, str] = {}
@@ -239,53 +291,39 @@ def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
     return names_text(list(name_by_table.values()))
 
 
-# What follows the title.
+# The sentences that follow the title.
 
 
-def _differences(
-    anomaly: BrokenInvariant, deviations: list[Deviation], analysis: TrialAnalysis
-) -> list[DifferenceLine]:
-    """Return the lines of the table, in the order that suits the title.
-
-    The title quotes the first line.
-    """
-    differences = differences_of(deviations, analysis.comparison)
-    if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
-        differences.sort(key=lambda difference: difference.table == anomaly.facts["table"])
-    elif anomaly.type is invariants.NOT_UNDONE:  # A number that was put back too far comes first.
-        columns = reversed_columns(anomaly, analysis)
-        differences.sort(key=lambda difference: difference.name not in columns)
-    elif anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
-        # An unfinished status reads 'stays "trying"'. For stuck work, it also comes first.
-        columns = set()
-        for row in anomaly.rows.surplus:
-            columns.update(f"{row.table}.{path}" for path in analysis.unfinished_paths(row))
-        differences = [each.staying() if each.name in columns else each for each in differences]
-        if anomaly.type is invariants.WORK_STUCK:
-            differences.sort(key=lambda difference: difference.name not in columns)
-    return differences
+def _details(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[str]:
+    trial = analysis.trial
+    details = _further_evidence(diagnosis, analysis)
+    if diagnosis.deviations or trial.race:
+        details += how_held(trial)
+    details += absence_details(trial, is_repeated=diagnosis.anomaly.type is invariants.TOO_MUCH)
+    if diagnosis.is_question and diagnosis.doubt:  # `Symptom.doubt` is taken by the question.
+        details.append(diagnosis.doubt)
+    return details
 
 
-def _details(anomaly: BrokenInvariant, analysis: TrialAnalysis) -> list[str]:
+def _further_evidence(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[str]:
+    anomaly = diagnosis.anomaly
+    if between := diagnosis.partial_work:
+        return _sentence_per_ending([between.lower, between.upper], analysis)
     if anomaly.type is invariants.SCENARIO_FAILS:
         return [f"{_how_sent(analysis.trial)}. The scenario went on, and printed:", *anomaly.details]
     if anomaly.ending is Ending.TWICE:
         # One row less than after two requests looks like a correct retry, unless we also show what was doubled.
-        sent_once = [diff for diff in analysis.diffs if diff.ending is Ending.NO_FAULT]
-        return _first_differences(sent_once, analysis)
+        no_fault = analysis.diff_for(Ending.NO_FAULT)
+        return _sentence_per_ending([no_fault], analysis) if no_fault else []
     return list(anomaly.details)
 
 
-def _first_differences(diffs: Iterable[EndingDiff], analysis: TrialAnalysis) -> list[str]:
-    """Return one sentence for each ending, about the trial's most important difference from it."""
+def _sentence_per_ending(diffs: Iterable[EndingDiff], analysis: TrialAnalysis) -> list[str]:
+    """Return the trial's most important difference from each of these endings."""
     sentences = []
     for diff in diffs:
         # Beside "Sent twice without a fault", the words "Without a fault" would be ambiguous.
         ending = Ending.ONCE if diff.ending is Ending.NO_FAULT else diff.ending
-        if differences := _differences_from(diff, analysis):
-            sentences.append(differences[0].sentence.format(ending))
+        if lines := _lines_against(diff, analysis):
+            sentences.append(lines[0].as_sentence(ending))
     return sentences
-
-
-def _differences_from(diff: EndingDiff, analysis: TrialAnalysis) -> list[DifferenceLine]:
-    return differences_of(deviations_of(diff.wrong, diff.expected, analysis), analysis.comparison)

@@ -7,7 +7,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from chaosctl.applications.experiment.trials import FailoverTrial, Failure
-from chaosctl.applications.records.trials import Absence, Trial, WarmUp
+from chaosctl.applications.records.trials import Absence, Trial
+from chaosctl.applications.records.warm_up import WarmUp
 
 _STATES: dict[Failure, str] = {"pause": "paused", "isolation": "isolated", "crash": "down"}
 

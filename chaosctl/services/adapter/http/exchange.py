@@ -107,11 +107,11 @@ class Exchange(msgspec.Struct, frozen=True):
     def matches(self, matcher: list[Alternative]) -> bool:
         return any(map(self._fits, matcher))
 
-    def raise_unless_succeeded(self, refusals: Container[int] | None = None) -> None:
+    def raise_unless_succeeded(self, *, may_refuse: bool = False, refusals: Container[int] = ()) -> None:
         """Raise Refused or Indeterminate as the table above says.
 
-        A plain Refused counts as an outage, and one with PRECONDITION_FAILED as the "no" of a healthy service. Pass
-        `refusals` if such a "no" is to be expected: those BAD_REQUEST_STATUSES that then are no sign of a mistake.
+        A plain Refused counts as an outage, and one with PRECONDITION_FAILED as the "no" of a healthy service. With
+        `may_refuse`, a 2xx that does not match `success` is such a "no". So are the BAD_REQUEST_STATUSES in `refusals`.
         """
         if self.is_success:
             return
@@ -119,8 +119,8 @@ class Exchange(msgspec.Struct, frozen=True):
             raise Indeterminate(self.summary, status=0 if self.status in SUCCESS_STATUSES else self.status)
         if self.matches(self.request.matchers.refused):
             raise Refused(self.summary)
-        self._raise_for_status(refusals or ())
-        self._raise_for_body(None if refusals is None else ErrorCode.PRECONDITION_FAILED)
+        self._raise_for_status(refusals)
+        self._raise_for_body(ErrorCode.PRECONDITION_FAILED if may_refuse else None)
 
     def raise_unless_accepted(self) -> None:
         """The same for a login or a setup request. It may be a form, which sets its cookie and redirects."""

@@ -42,6 +42,30 @@ class RelayedRequest(msgspec.Struct, frozen=True):
     body: bytes
 
 
+class RelayOrder(msgspec.Struct, frozen=True):
+    """The fields of a client's message that tell the adapter to pass on a request of a scenario.
+
+    The request and its response travel in files, so that no cookie gets into the log of messages.
+    """
+
+    file: str
+    """Holds the `RelayedRequest`. It exists only until the client gives up."""
+    response_file: str
+    refusals: list[int] | None
+    """The 4xx statuses with which the healthy application says "no". If that is not known, any may be one."""
+    expected: list[int]
+    """The statuses, such as 503, that the scenario expects although they usually mean an outage."""
+    patience_s: float
+    """How long to wait beyond the usual timeout."""
+
+    def is_healthy_refusal(self, response: "Response") -> bool:
+        if response.status in self.expected:
+            return True
+        if response.status < HTTPStatus.BAD_REQUEST or response.is_outage:
+            return False
+        return self.refusals is None or response.status in self.refusals
+
+
 class Response(msgspec.Struct, frozen=True):
     """A complete answer. The body is decompressed."""
 

@@ -26,27 +26,24 @@ from chaosctl.experiment.placeholders import PlaceholderValues, placeholders
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.exchange import BAD_BODY_STATUSES, Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, is_id, parse_body, suggest_path, with_integers
-from chaosctl.services.adapter.http.messages import RelayedRequest
+from chaosctl.services.adapter.http.messages import RelayedRequest, RelayOrder
 from chaosctl.services.adapter.http.options import HttpOptions
-from chaosctl.services.adapter.http.preflight import Expectation, with_advice
+from chaosctl.services.adapter.http.preflight import Expectation, PreflightOrder, is_preflight, with_advice
 from chaosctl.services.adapter.http.session import HttpSession
 from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused
 from chaosctl.support.text import as_sentence
 
-Operation = dict[str, Any]
+OperationBody = dict[str, Any]
 """The body of a client's message: its `type`, and arguments such as `key` and `value`.
 
-In the preflight, the body has up to two more keys. `preflight` holds the fields of an `Expectation`, or {} if the
-operation returns no value. `is_valid` is set if the service has no reason to refuse, as for a cas from the current
-value.
+It may also have the fields of a `PreflightOrder` or of a `RelayOrder`.
 """
 
-REFUSALS = {"cas": (400, 404, 422), "transfer": (400, 422), "acquire": (), "release": (400, 403, 404, 410, 422)}
-"""The standard operations that a healthy service may refuse, such as a transfer from an empty account.
+MAY_BE_REFUSED = ("cas", "transfer", "acquire", "release")
+"""The standard operations that a healthy service may refuse, such as a transfer from an empty account."""
 
-Each operation maps to the HTTP statuses with which services commonly refuse it. For other operations, these statuses
-mean that the request is wrong.
-"""
+REFUSAL_STATUSES = {"cas": (400, 404, 422), "transfer": (400, 422), "release": (400, 403, 404, 410, 422)}
+"""Statuses that usually mean a wrong request, but with which services commonly refuse these operations."""
 
 KEYS_PER_PREFIX = 10**6
 """The size of the range of numeric keys that each `key_prefix` selects."""
@@ -63,10 +60,10 @@ class HttpOperations(ABC):
         self._id_random = Random()
 
     @abstractmethod
-    def perform(self, session: HttpSession, operation: Operation) -> object:
+    def perform(self, session: HttpSession, operation: OperationBody) -> object:
         """Send an operation and return its value. Raises Refused or Indeterminate."""
 
-    def send(self, session: HttpSession, operation: Operation) -> Exchange:
+    def send(self, session: HttpSession, operation: OperationBody) -> Exchange:
         """Send the request that the file has for an operation."""
         name = operation["type"]
         if name not in self.options.operations:
@@ -82,14 +79,14 @@ class HttpOperations(ABC):
         # With a login, the status 401 usually means that our token has expired. In the preflight it cannot have expired
         # yet, so there a 401 shows a mistake in the file.
         is_logged_out = (
-            self.options.login and response.status == HTTPStatus.UNAUTHORIZED and "preflight" not in operation
+            self.options.login and response.status == HTTPStatus.UNAUTHORIZED and not is_preflight(operation)
         )
         # The file's `missing` comes first: if it matches this response, the 401 means "no value".
         if is_logged_out and not exchange.is_missing:
-            raise Refused(exchange.summary)  # The next operation logs in again.
+            raise Refused(exchange.summary, ErrorCode.TEMPORARILY_UNAVAILABLE)  # The next operation logs in again.
         return exchange
 
-    def _placeholder_values(self, session: HttpSession, operation: Operation) -> PlaceholderValues:
+    def _placeholder_values(self, session: HttpSession, operation: OperationBody) -> PlaceholderValues:
         """Return the values of the node, the login and the operation, with a new `{id}` and a prefixed `{key}`."""
         values = session.logged_in_values() | operation
         if self._uses_id_placeholder and "id" not in values:
@@ -110,12 +107,12 @@ class StandardOperations(HttpOperations):
     We know from the name of such an operation whether it returns a value, and whether a healthy service may refuse it.
     """
 
-    def perform(self, session: HttpSession, operation: Operation) -> object:
-        if "preflight" in operation:
+    def perform(self, session: HttpSession, operation: OperationBody) -> object:
+        if is_preflight(operation):
             return self._perform_in_preflight(session, operation)
         return _value_of(operation["type"], self.send(session, operation), expected=None)
 
-    def _perform_in_preflight(self, session: HttpSession, operation: Operation) -> object:
+    def _perform_in_preflight(self, session: HttpSession, operation: OperationBody) -> object:
         """Perform an operation, and compare its value with the expected value.
 
         If the experiment file does not fit the service, the error begins with the key that the user must correct.
@@ -126,12 +123,11 @@ class StandardOperations(HttpOperations):
             raise Refused(f"{self.options.table}.{as_sentence(str(mismatch))}", mismatch.code) from mismatch
 
         name = operation["type"]
-        expected = msgspec.convert(operation["preflight"], Expectation) if operation["preflight"] else None
+        expected, must_succeed = PreflightOrder.of(operation)
         try:
             exchange = self.send(session, operation)
-            # `_value_of` would take a 400 or 422 for one of the healthy `REFUSALS`. But the service has no reason to
-            # refuse this operation, so the body must be wrong.
-            if operation.get("is_valid") and exchange.status in BAD_BODY_STATUSES:
+            # `_value_of` would take a 400 or 422 for a healthy refusal, but here the body must be wrong.
+            if must_succeed and exchange.status in BAD_BODY_STATUSES:
                 exchange.raise_unless_succeeded()
             return _value_of(name, exchange, expected)
         except RequestMismatch as mismatch:
@@ -141,7 +137,7 @@ class StandardOperations(HttpOperations):
             ) from mismatch
 
 
-def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) -> object:
+def _value_of(name: str, exchange: Exchange, expected: Expectation | None) -> object:
     """Return the value of a standard operation, or None if it has none. Raises Refused or Indeterminate.
 
     With `answer = "value"` and `missing = 404`, two responses have no value:
@@ -151,27 +147,28 @@ def _value_of(operation: str, exchange: Exchange, expected: Expectation | None) 
     """
     is_missing = exchange.is_missing
     if not is_missing:
-        exchange.raise_unless_succeeded(REFUSALS.get(operation))
-    has_value = operation in VALUE_FIELDS
+        exchange.raise_unless_succeeded(may_refuse=name in MAY_BE_REFUSED, refusals=REFUSAL_STATUSES.get(name, ()))
+    has_value = name in VALUE_FIELDS
     value = with_integers(exchange.answer) if has_value and not is_missing else None
 
     if expected is not None:
         expected.check(value, exchange)
-    if is_missing and operation != "dequeue":  # An empty queue is no error.
+    if is_missing and name != "dequeue":  # An empty queue is no error.
         raise Refused(exchange.summary, ErrorCode.KEY_DOES_NOT_EXIST)
     if value is ABSENT:
         why = f'{exchange.summary} has no "{exchange.request.answer}"'
         # An operation other than a read may have changed something, so its outcome is indeterminate.
-        raise RequestMismatch(why) if operation in READ_ONLY_OPERATIONS else Indeterminate(why)
+        raise RequestMismatch(why) if name in READ_ONLY_OPERATIONS else Indeterminate(why)
     return value
 
 
 class OwnOperations(HttpOperations):
     """The user's own operations, and the requests of a scenario. Each returns the ID that marks what it has written."""
 
-    def perform(self, session: HttpSession, operation: Operation) -> str:
+    def perform(self, session: HttpSession, operation: OperationBody) -> str:
         if "file" in operation:
-            return _relay(session, operation)
+            _relay(session, msgspec.convert(operation, RelayOrder))
+            return str(operation["id"])
         exchange = self.send(session, operation)
         exchange.raise_unless_succeeded()
 
@@ -181,36 +178,25 @@ class OwnOperations(HttpOperations):
         if is_id(effect_id):
             return str(effect_id)
         why = f'{exchange.summary} has no ID at "{path}".{suggest_path(exchange.document, path, is_id)}'
-        raise RequestMismatch(why) if "preflight" in operation else Indeterminate(why)
+        raise RequestMismatch(why) if is_preflight(operation) else Indeterminate(why)
 
 
-def _relay(session: HttpSession, operation: Operation) -> str:
-    """Send a scenario's request from the operation's `file`, write the response to `response_file`, and return its ID.
-
-    We use files instead of messages, so that no cookie gets into a log. The request's file exists only until the client
-    gives up.
-
-    The operation also says which statuses are a healthy "no", and not an outage. `refusals` lists such 4xx statuses, or
-    is None to allow any 4xx. The statuses in `expected` are healthy even if they usually mean an outage.
-    """
+def _relay(session: HttpSession, order: RelayOrder) -> None:
+    """Send a scenario's request, and write the response to its file. Raises Refused or Indeterminate."""
     try:
-        request = msgspec.msgpack.decode(Path(operation["file"]).read_bytes(), type=RelayedRequest)
+        request = msgspec.msgpack.decode(Path(order.file).read_bytes(), type=RelayedRequest)
     except FileNotFoundError:
         raise Refused("the client had given up") from None
     try:
-        response = session.relay(request, operation.get("patience_s", 0))
+        response = session.relay(request, order.patience_s)
     except Indeterminate as error:  # Its text has the whole URL, which may have a token.
         raise Indeterminate(f"no answer: {error.__cause__}") from error
-    if Path(operation["file"]).exists():
-        Path(operation["response_file"]).write_bytes(msgspec.msgpack.encode(response))
+    if Path(order.file).exists():
+        Path(order.response_file).write_bytes(msgspec.msgpack.encode(response))
     status = response.status
-    if status in operation["expected"]:
+    if order.is_healthy_refusal(response):
         raise Refused(f"status {status}", ErrorCode.PRECONDITION_FAILED, status=status)
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         raise Indeterminate(f"status {status}", status=status)
     if status >= HTTPStatus.BAD_REQUEST:
-        is_usual = operation["refusals"] is None or status in operation["refusals"]
-        is_outage = response.is_outage or not is_usual
-        # A Refused without an error code counts as an outage.
-        raise Refused(f"status {status}", None if is_outage else ErrorCode.PRECONDITION_FAILED, status=status)
-    return str(operation["id"])
+        raise Refused(f"status {status}", ErrorCode.TEMPORARILY_UNAVAILABLE, status=status)

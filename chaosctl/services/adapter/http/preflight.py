@@ -10,7 +10,7 @@ a better JSON path.
 """
 
 from http import HTTPStatus
-from typing import Literal
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -74,6 +74,25 @@ class Expectation(msgspec.Struct, frozen=True):
         if not hint and isinstance(value, str) and self.may_be_missing:
             hint = ' If this answer means that nothing is there, set missing = { contains = "a part of it" }.'
         return hint
+
+
+class PreflightOrder(NamedTuple):
+    """What the runner says about an operation of the preflight."""
+
+    expected: Expectation | None
+    """None if the operation returns no value."""
+    must_succeed: bool
+    """Whether the service has no reason to refuse, as for a cas from the current value."""
+
+    @classmethod
+    def of(cls, body: dict[str, Any]) -> "PreflightOrder":
+        expected = msgspec.convert(body["preflight"], Expectation) if body["preflight"] else None
+        return cls(expected, must_succeed=bool(body.get("is_valid")))
+
+
+def is_preflight(body: dict[str, Any]) -> bool:
+    """Return whether the body of a client's message has a `PreflightOrder`."""
+    return "preflight" in body
 
 
 def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation | None) -> str:

@@ -5,8 +5,8 @@ A request is a template, and `values` fill its placeholders:
     values = session.logged_in_values() | {"key": 7}         # Logs in if there is no token.
     response = session.send(RequestTemplate("GET", "/kv/{key}"), values)
 
-If the service answers 401, the session forgets the token, and the next request logs in again. A request is never
-repeated, not even a GET: it may change something. It only follows the redirects 307 and 308.
+If the service answers 401, the session forgets the token, and the next request logs in again. `send` never repeats
+a request, not even a GET: it may change something. It only follows the redirects 307 and 308.
 """
 
 import socket
@@ -32,6 +32,17 @@ MAX_SHOWN_CHARACTERS = 300
 
 MIN_SECRET_CHARACTERS = 4
 """A shorter cookie, such as "en" or "1", is no secret. Masking it wherever it occurs would make messages unreadable."""
+
+
+LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+
+class LoginFailed(Refused):
+    """A request was not sent, because the login before it got no answer, or one such as status 500."""
+
+    def __init__(self, error: Indeterminate) -> None:
+        super().__init__(f"login: {error}")
+        self.login_status = error.status
 
 
 class HttpSession:
@@ -90,6 +101,19 @@ class HttpSession:
 
     # The login
 
+    def send_with_login(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
+        """Like `send_slow`, but if the service demands a login, send the request again with `logged_in_values`.
+
+        Those have a new token if the first attempt has made us forget the old one.
+        """
+        response = self.send_slow(request, values, timeout_s)
+        if self.should_log_in(response):
+            response = self.send_slow(request, self.logged_in_values(), timeout_s)
+        return response
+
+    def should_log_in(self, response: Response) -> bool:
+        return response.status in LOGIN_REQUIRED_STATUSES and self._options.login is not None
+
     def logged_in_values(self) -> dict[str, object]:
         """Return the node's values with `{token}`, after a login if there is no valid one. Raises Refused."""
         request = self._options.login
@@ -106,7 +130,7 @@ class HttpSession:
                 token = self._token = self._log_in(request)
                 self._all_tokens |= {token}
         except Indeterminate as error:
-            raise Refused(f"login: {error}") from error  # The operation itself was not sent.
+            raise LoginFailed(error) from error
         finally:
             self._login_lock.release()
         return self._node_values | {"token": token}

@@ -7,11 +7,13 @@ the server's class. Which forms are allowed depends on who starts the node:
     start                yes          yes    yes
     kind                              yes             yes
     endpoints            yes
-    a container          yes                          yes, with a `kind`
+    a container          yes
+    a container, kind                                 yes
 """
 
 import re
 from collections.abc import Sequence
+from enum import StrEnum
 
 from chaosctl.experiment.placeholders import ADDRESS_WORDS, PID, node_placeholders
 from chaosctl.experiment.suggestions import join_names, unknown_name_text
@@ -26,8 +28,18 @@ from chaosctl.services.experiment.validation.requests import check_placeholders,
 NAME_SYNTAX = re.compile(r"[A-Za-z][\w-]{0,39}", re.ASCII)
 """The valid names of actions. They are restricted because they become part of the names of faults."""
 
+
+class _Form(StrEnum):
+    """The forms of an action, each with what an error calls it."""
+
+    REQUEST = "a request"
+    RUN = "`run`"
+    START = "`start`"
+    BUILT_IN = "a built-in action"
+
+
 KEYS_BY_FORM = {
-    "a request": (
+    _Form.REQUEST: (
         *HTTP_METHODS,
         "body",
         "headers",
@@ -38,9 +50,9 @@ KEYS_BY_FORM = {
         "timeout",
         "leader_only",
     ),
-    "`run`": ("run", "timeout", "leader_only"),
-    "`start`": ("start", "kill_after"),
-    "a built-in action": ("timeout", "leader_only"),
+    _Form.RUN: ("run", "timeout", "leader_only"),
+    _Form.START: ("start", "kill_after"),
+    _Form.BUILT_IN: ("timeout", "leader_only"),
 }
 """The keys that each form of action reads, beside `leave_out`."""
 
@@ -72,18 +84,18 @@ def check_operator(scope: Scope[ServiceExperiment], action: str, target: Target 
     known = sorted({name for service in system.services.values() for name in service.actions})
     if scope.diagnostics.has_error_at("system"):
         return
-    leader_only_actions: set[str] = set()
-    for service in _targeted(system, target or "all").values():
-        leader_only_actions.update(name for name, table in service.actions.items() if table.leader_only)
+    targeted = _targeted(system, target)  # Empty if the fault has no `target`, and so hits the node of its trigger.
+    possible = _targeted(system, target or "all")
+    is_leader_only = any(each.actions[action].leader_only for each in possible.values() if action in each.actions)
     if not known:
         table = path_text(system.path_of(next(iter(system.services))))
         scope.diagnostics.add((*path, "command"), f'unknown action "{action}". Declare it in [{table}.actions].')
     elif action not in known:
         scope.diagnostics.add((*path, "command"), unknown_name_text("action", action, known))
-    elif lacking := [name for name, service in _targeted(system, target).items() if action not in service.actions]:
+    elif lacking := [name for name, service in targeted.items() if action not in service.actions]:
         problem = f'may be a node of {join_names(lacking)}, which has no action "{action}". Name a service that has it.'
         scope.diagnostics.add((*path, "target"), problem)
-    elif action in leader_only_actions and target_names(target) != ["leader"]:
+    elif is_leader_only and target_names(target) != ["leader"]:
         scope.diagnostics.add((*path, "target"), f'must be "leader", because the action "{action}" has `leader_only`.')
 
 
@@ -97,7 +109,7 @@ def check_command_fault(
             scope.diagnostics.add(path, f"{match[0]} needs a `target`, the node whose placeholders the command gets.")
         return
 
-    is_private = system.server_kinds or system.compose or transport_of(scope.experiment) == "packets"
+    is_private = system.kind_by_service or system.compose or transport_of(scope.experiment) == "packets"
     for match in node_placeholders(words):
         if match["port"] and is_private:
             advice = 'Declare an action with `run` or a request, and use kind = "operator".'
@@ -108,10 +120,10 @@ def check_command_fault(
             _check_ports(scope, words, service, path)
 
 
-def _forms(action: ActionTable) -> list[str]:
-    """Return the forms whose keys an action sets. A valid action has one, or none if it is built in."""
-    has_form = {"a request": action.path_by_method(), "`run`": action.run, "`start`": action.start}
-    return [form for form in has_form if has_form[form]]
+def _forms(action: ActionTable) -> list[_Form]:
+    """Return the forms whose keys an action sets. A valid action has exactly one."""
+    has_form = {_Form.REQUEST: action.path_by_method(), _Form.RUN: action.run, _Form.START: action.start}
+    return [form for form in has_form if has_form[form]] or [_Form.BUILT_IN]
 
 
 def _form_error(name: str, action: ActionTable, service: ServiceTable, server_class: SystemClass | None) -> str:
@@ -119,14 +131,15 @@ def _form_error(name: str, action: ActionTable, service: ServiceTable, server_cl
     forms = _forms(action)
     if len(forms) > 1:
         return f"has {' and '.join(forms)}. Make an action of each."
-    if not forms:
+    (form,) = forms
+    if form is _Form.BUILT_IN:
         # When we check a recorded run, the user's class is not loaded, so we cannot look up its built-in actions.
         return "" if service.kind == PLACEHOLDER_KIND else _built_in_error(name, server_class)
-    if service.kind and forms != ["`run`"]:
-        return f"cannot be {forms[0]} beside `kind`, which already describes the system. Use `run`."
-    if (service.endpoints or service.container) and forms != ["a request"]:
+    if service.kind and form is not _Form.RUN:
+        return f"cannot be {form} beside `kind`, which already describes the system. Use `run`."
+    if (service.endpoints or service.container) and form is not _Form.REQUEST:
         nodes = "a container" if service.container else "nodes that chaosctl did not start"
-        return f"cannot use {forms[0]} for {nodes}. Use a request, or a command fault."
+        return f"cannot use {form} for {nodes}. Use a request, or a command fault."
     return ""
 
 
@@ -148,13 +161,15 @@ def _check_keys(
     request_names: Sequence[str],
     path: KeyPath,
 ) -> None:
-    (form,) = _forms(action) or ["a built-in action"]
+    (form,) = _forms(action)
     for key in action.model_dump(exclude_defaults=True, warnings=False):
         if key not in (*KEYS_BY_FORM[form], "leave_out"):
             scope.diagnostics.add((*path, key), f"has no effect on {form}. Remove it.", at_key=True)
 
-    server_tells_leader = scope.can_ask_service_for_leader and not scope.experiment.system.has_leader_request
-    tells_leader = service.leader or server_tells_leader
+    if scope.experiment.system.has_leader_request:
+        tells_leader = service.leader is not None  # The request of another service does not help.
+    else:
+        tells_leader = scope.can_ask_service_for_leader  # Through the class of the server.
     if action.leader_only and not tells_leader:
         scope.diagnostics.add((*path, "leader_only"), "needs a `leader` request, which tells who leads.", at_key=True)
 

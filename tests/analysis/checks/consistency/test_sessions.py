@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 RYW = "read-your-writes"

@@ -5,7 +5,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 

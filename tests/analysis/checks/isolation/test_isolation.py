@@ -17,7 +17,7 @@ import pytest
 from chaosctl.analysis.checks.isolation.levels import LEVELS, MEANINGS, SUFFIXES
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.result import CheckResult
 from tests.analysis.checks.planted import PLANTED_ANOMALIES
 from tests.analysis.checks.txn_stores import (

@@ -4,7 +4,7 @@
 every model.
 
 `small_histories.py` has the generators and the brute force. Registers have two shortcuts that avoid the search:
-zones and impossible reads, both in the module `shortcuts`. A mutant is a copy of a module in which
+the modules `zones` and `possible_values`. A mutant is a copy of a module in which
 one rule is broken by replacing a piece of its source.
 """
 
@@ -17,22 +17,20 @@ from types import ModuleType
 import pytest
 
 from chaosctl.analysis.checks.linearizability import plan as linearizable_plan
+from chaosctl.analysis.checks.linearizability import possible_values, zones
 from chaosctl.analysis.checks.linearizability import search as linearizable_search
-from chaosctl.analysis.checks.linearizability import shortcuts
 from chaosctl.analysis.checks.linearizability.models import IMPOSSIBLE, Model, Register
 from chaosctl.analysis.checks.linearizability.plan import ObjectOperation
+from chaosctl.analysis.checks.linearizability.possible_values import find_impossible_read
 from chaosctl.analysis.checks.linearizability.search import search, search_plan
-from chaosctl.analysis.checks.linearizability.shortcuts import (
-    decide_linearizability,
-    find_impossible_read,
-    find_zone_conflict,
-)
+from chaosctl.analysis.checks.linearizability.shortcuts import decide_linearizability
 from chaosctl.analysis.checks.linearizability.shrink import (
     linearization_of,
     prefix_until,
     shortest_invalid_prefix,
     shrink,
 )
+from chaosctl.analysis.checks.linearizability.zones import decide_by_zones
 from tests.analysis.checks.linearizability.small_histories import (
     GENERATORS,
     describe,
@@ -63,10 +61,10 @@ def test_zones_agree_with_brute_force():
     decided_histories = 0
     while decided_histories < HISTORY_COUNT:
         steps = random_steps("unique-register", random)
-        involved = find_zone_conflict(steps, None)
-        if involved is not None:
+        result = decide_by_zones(steps, None)
+        if result is not None:
             decided_histories += 1
-            assert (not involved) is is_linearizable(steps, Register()), describe(steps)
+            assert result.is_linearizable is is_linearizable(steps, Register()), describe(steps)
 
 
 @pytest.mark.thorough
@@ -140,8 +138,8 @@ VALUES = "values"
 MODULES = {
     PLAN: linearizable_plan,
     SEARCH: linearizable_search,
-    ZONES: shortcuts,
-    VALUES: shortcuts,
+    ZONES: zones,
+    VALUES: possible_values,
 }
 
 # Each row: the bug, the rules that it is in, a piece of their source, and its replacement.
@@ -154,7 +152,12 @@ MUTANTS = [
     ("every operation is overwritten", SEARCH, "needed & point.blind if", "needed if"),
     ("every update overwrites", SEARCH, "point.blind if is_blind else 0", "point.blind"),
     ("a reused bit stays blind", PLAN, "self._blind &= ~point.bit", "pass"),
-    ("optional is dropped", SEARCH, "stack.append((position, state, needed | point.bit, optional, trail))", "pass"),
+    (
+        "optional is dropped",
+        SEARCH,
+        "alternatives.append((position, state, needed | point.bit, optional, trail))",
+        "pass",
+    ),
     ("reads observe nothing", SEARCH, "if point.reads_by_state.get(state, 0) & needed:", "if False:"),
     ("only reads observe", SEARCH, "if conditional & update.bit", "if False"),
     ("the returning update must be observed", SEARCH, "= bit != point.bit and", "="),
@@ -171,15 +174,15 @@ MUTANTS = [
     (
         "two cas replace one value",
         ZONES,
-        "replacement(values):\n        return conflict",
-        "replacement(values): return ()",
+        "not conflict,",
+        "not conflict or conflict == _find_double_replacement(values),",
     ),
     ("a block ignores real time", ZONES, "if before is not None and return_row < before.invocation_row:", "if False:"),
     ("a cas needs no write", ZONES, "if value not in reached)", "if False)"),
-    ("forward zones may overlap", ZONES, "if following.first_return < block.last_invocation:", "if False:"),
+    ("forward zones may overlap", ZONES, "if following.start_row < zone.end_row:", "if False:"),
     ("a zone may lie in a forward one", ZONES, "if position >= 0 and", "if False and"),
-    ("no zone may begin in a forward one", ZONES, "block.first_return < forward[position].last_invocation:", "True:"),
-    ("unanswered writes never happened", ZONES, "values.writer[value] = step\n", "pass\n"),
+    ("no zone may begin in a forward one", ZONES, "zone.end_row < forward[position].end_row:", "True:"),
+    ("unanswered writes never happened", ZONES, "values.writer[value] = operation\n", "pass\n"),
     ("values may be written twice", ZONES, "or written in unanswered or written == initial:", "and False:"),
     ("concurrent values do not remain", VALUES, "&= concurrent | own", "&= own"),
     ("concurrent values are invisible", VALUES, "invocation.possible | concurrent", "invocation.possible"),
@@ -213,8 +216,8 @@ def _mutant_checker(rules: str, line: str, replacement: str) -> Callable[[list[O
 
     def judge(steps: list[ObjectOperation], model: Model) -> bool | None:
         if rules == ZONES:
-            involved = mutant.find_zone_conflict(steps, model.initial)
-            return None if involved is None else not involved
+            result = mutant.decide_by_zones(steps, model.initial)
+            return None if result is None else result.is_linearizable
         if rules == VALUES:
             return None if mutant.find_impossible_read(steps, model.initial) is None else False
         if rules == SEARCH:

@@ -19,12 +19,12 @@ import pytest
 
 from chaosctl.analysis.checks.linearizability import linearizable
 from chaosctl.analysis.checks.linearizability import search as linearizable_search
-from chaosctl.analysis.checks.linearizability.linearizable import judge_objects, steps_of
+from chaosctl.analysis.checks.linearizability.linearizable import judge_objects, object_operations
 from chaosctl.analysis.checks.linearizability.models import Queue, Register
 from chaosctl.analysis.checks.linearizability.search import search
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.importing.formats import import_history
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
@@ -208,7 +208,7 @@ def test_all_objects_share_a_budget(monkeypatch):
 
 def test_equal_writes_without_answers_do_not_multiply_the_search():
     writes = "; ".join("0- write 1" for _ in range(40))
-    steps = steps_of(
+    steps = object_operations(
         calls_of(_parse_history(f"{writes}; 0-10 write 2; 20-30 read 1; 40-50 read 3").recording()), Register()
     )
     result = search(steps, Register(), budget=1000)

@@ -13,7 +13,7 @@ import pytest
 from chaosctl.analysis.history.effects import Contract, FinalReading, Reading
 from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.metrics import measure_all
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 SECOND = 10**9

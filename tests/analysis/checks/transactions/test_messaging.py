@@ -9,7 +9,7 @@ the runner recorded.
 
 import pytest
 
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 ACKED_G = "n1 message_acknowledged message=g consumer=n2"

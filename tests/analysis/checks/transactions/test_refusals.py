@@ -10,7 +10,7 @@ recorded.
 import pytest
 
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.analysis.verdict.decide import judge_check
+from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.node.messages import RUNNER
 from tests.analysis.checks.recording_builder import RecordingBuilder
 

@@ -1,0 +1,156 @@
+"""Checks that an election has settled by the end of a run. `elections.py` checks its rules.
+
+An election has *settled* if there is one leader after the grace period (`LeaderInTheEnd`), and all members know that
+leader (`LeaderAgreed`). These two checks apply to any election algorithm, because they read only the events with which
+nodes claim leadership, name a leader and step down.
+
+A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
+short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a
+violation, because more time could still bring a leader. `verdict.liveness` then decides whether there was enough time.
+"""
+
+from collections.abc import Iterator
+from itertools import pairwise, zip_longest
+from typing import NamedTuple
+
+from chaosctl.analysis.checks.check import Timing, final_window_ns
+from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import CompleteRun, NamedLeaders
+from chaosctl.analysis.history.damaged_files import damaged_nodes
+from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.history.event_types.consensus import (
+    LeaderAnswer,
+    LeaderClaim,
+    LeaderSeen,
+)
+from chaosctl.analysis.history.events import events_of, node_events
+from chaosctl.analysis.history.leadership import (
+    LeaderChange,
+    known_until_ns,
+    leader_changes,
+    leader_sets_between,
+    terms_of,
+    view_changes,
+)
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import not_applicable
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed
+from chaosctl.node.messages import RUNNER
+
+
+class LeaderInTheEnd:
+    """After the grace period, exactly one node leads."""
+
+    rank = Rank.PROGRESS
+    timing = Timing.END_OF_RUN
+    needs = (CompleteRun(),)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        info = recording.info
+        if info.leader_event is None:
+            return not_applicable(recording, "The pattern does not declare which event makes a node leader.")
+        if all(row.role == RUNNER for row in recording.events):  # Only chaosctl itself reported events.
+            return not_applicable(recording, "The nodes reported no events.")
+
+        silent = set()  # Leaders that have stopped answering, and so may have stepped down.
+        for term in terms_of(recording):
+            if not term.is_over and known_until_ns(recording, term) < info.end_ns:
+                silent.add(term.node)
+        # Each set has the nodes that led at one moment of the window, with the events in which they claimed to.
+        leader_sets = []
+        for leaders in leader_sets_between(recording, info.end_ns - final_window_ns(recording), info.end_ns):
+            leader_sets.append({node: claim for node, claim in leaders.items() if node not in silent})
+        if any(len(leaders) == 1 for leaders in leader_sets):
+            return passed("At the end, one node led.")
+
+        rivals = max(leader_sets, key=len)
+        if rivals:
+            why = f"At the end, {' and '.join(sorted(rivals))} lead at the same time."
+            evidence = [event_evidence(claim, "became leader and did not step down") for claim in rivals.values()]
+        else:
+            why = "At the end, no node leads."
+            evidence = []
+            if claims := node_events(recording, info.leader_event):
+                evidence = [event_evidence(LeaderClaim.from_row(claims[-1]), "was the last node that became leader")]
+        return overdue(why, *evidence, since_ns=_single_leader_until_ns(recording), waits_for=info.nodes)
+
+
+def _single_leader_until_ns(recording: Recording) -> int:
+    """Return when the last period with exactly one leader ended, or 0 if there was none."""
+    changes = [change for change in leader_changes(recording) if change.time_ns <= recording.info.end_ns]
+    ends_ns = [after.time_ns for before, after in pairwise(changes) if len(before.claims) == 1]
+    return max(ends_ns, default=0)
+
+
+class LeaderAgreed:
+    """After the grace period, all running members name the same leader, and that leader is running.
+
+    A service gets this check if its followers name the leader in their answer to the `leader` request.
+    """
+
+    rank = Rank.PROGRESS
+    timing = Timing.END_OF_RUN
+    needs = (NamedLeaders(), CompleteRun())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        info = recording.info
+        members = _members(recording)
+        # A view says whom each member names as leader. It lasts until the following view.
+        views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]
+        window_start_ns = info.end_ns - final_window_ns(recording)
+
+        disagreed_since_ns = 0
+        for agreement in _agreements(recording, members, views, window_start_ns):
+            if agreement.end_ns >= window_start_ns:
+                why = f"At the end, all running members named {agreement.leader} as leader."
+                return passed(why, members=len(agreement.running))
+            disagreed_since_ns = agreement.end_ns
+
+        final_view = views[-1]
+        names = ", ".join(f"{node}: {final_view.leader_of(node) or 'none'}" for node in sorted(members))
+        why = f"At the end, the members do not name the same leader ({names})."
+        return overdue(why, *_view_evidence(recording, final_view), since_ns=disagreed_since_ns, waits_for=info.nodes)
+
+
+def _members(recording: Recording) -> set[str]:
+    """Return the nodes that have answered a poll, and all whose role names leaders, even if they never named one."""
+    members: set[str] = set()
+    for event in events_of(recording, LeaderSeen):
+        members.update(recording.info.hosts_of(event.role))
+    return members.union(_last_poll_answers(recording))
+
+
+class _Agreement(NamedTuple):
+    """Until `end_ns`, the `running` members named one of themselves as the leader."""
+
+    leader: str
+    running: set[str]
+    end_ns: int
+
+
+def _agreements(
+    recording: Recording, members: set[str], views: list[LeaderChange], window_start_ns: int
+) -> Iterator[_Agreement]:
+    # A node with a damaged file need not serve, so it need not know the leader. The others may still name it.
+    damaged = damaged_nodes(recording)
+    for view, next_view in zip_longest(views, views[1:]):
+        # A view may have begun long before the window. What counts then is who runs when the window opens.
+        running = members - nodes_down_at(recording, max(view.time_ns, window_start_ns))
+        leaders = {view.leader_of(node) for node in running - damaged}
+        if len(leaders) == 1 and leaders <= running:
+            [leader] = running & leaders
+            yield _Agreement(leader, running, end_ns=next_view.time_ns if next_view else recording.info.end_ns)
+
+
+def _view_evidence(recording: Recording, view: LeaderChange) -> Iterator[Evidence]:
+    """Cite whom each node names as leader in the final view."""
+    for node, claim in view.claims.items():
+        yield event_evidence(claim, f"named {view.leader_of(node)} as leader")
+    answers = _last_poll_answers(recording)
+    for node in sorted(answers.keys() - view.claims.keys() - nodes_down_at(recording, recording.info.end_ns)):
+        yield event_evidence(answers[node], "named no leader")
+
+
+def _last_poll_answers(recording: Recording) -> dict[str, LeaderAnswer]:
+    """Return the last answer of each node of a real service. Such nodes report no events, so chaosctl polls them."""
+    return {each.node: each for each in events_of(recording, LeaderAnswer) if each.time <= recording.info.end_ns}

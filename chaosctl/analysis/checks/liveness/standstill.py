@@ -1,0 +1,45 @@
+"""What the two halves of the check `majority-goes-on` share: `leaderless.py` and `absences.py`."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE
+from chaosctl.analysis.verdict.machine import time_lost_ns
+from chaosctl.analysis.verdict.result import Evidence
+from chaosctl.faults.row import FaultRow
+from chaosctl.support.units import NS_PER_S
+
+
+@dataclass
+class Standstill:
+    """A time during a fault in which a healthy majority did not work."""
+
+    start_ns: int
+    end_ns: int
+    fault: FaultPeriod
+
+    @property
+    def length_ns(self) -> int:
+        return self.end_ns - self.start_ns
+
+    @property
+    def phrase(self) -> str:
+        return f"for {self.length_ns / NS_PER_S:.1f} s during {self.fault.row.name}"
+
+    def is_proven(self, recording: Recording) -> bool:
+        """Return whether the standstill lasted for `recovery_timeout`, and a busy machine cannot explain it.
+
+        The timeout is generous, so it is enough if the delays of the machine left the nodes MIN_ELAPSED_SHARE of it.
+        """
+        timeout_ns = recording.info.timing.recovery_timeout_ns
+        undisturbed_ns = self.length_ns - time_lost_ns(recording, self.start_ns, self.end_ns)
+        return self.length_ns >= timeout_ns and undisturbed_ns >= MIN_ELAPSED_SHARE * timeout_ns
+
+    def evidence(self, text: str) -> Evidence:
+        return Evidence(f"{text} {self.phrase}", time_ns=self.end_ns, faults=(self.fault.row.occurrence,))
+
+
+def rows_ended_by(faults: Sequence[FaultPeriod], time_ns: int) -> list[FaultRow]:
+    return [fault.row for fault in faults if fault.end_ns <= time_ns]

@@ -1,0 +1,114 @@
+"""How likely it is that a *streak*, several missed operations without an answer between them, arose by chance.
+
+Five failures in a row have a chance of 0.05 ** 5 in a healthy system, so they show an outage. But if half of all
+operations fail, as with a dead shard, five in a row will fail sooner or later: in a run with 10 streaks, the chance is
+about 10 * 0.5 ** 5, or 0.3. Such a system is *degraded*, which is not an outage: see `degradation.py`.
+
+So we estimate from nearby streaks which share of the operations fails. Only comparable failures count:
+
+- Failures at the clients of one dead node do not explain failures at other clients.
+- Failures after one fault do not explain failures after the next fault.
+- Answers that are a little slow do not explain a long silence.
+"""
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.metrics.demand import Demand
+from chaosctl.analysis.metrics.gaps import Gap, Gaps
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+
+MIN_CHANCE = 0.001
+"""A streak counts as an outage if the probability that it arose by chance is below this."""
+
+STRAY_CHANCE = 0.05
+"""The share of operations that even a healthy system may miss. So it takes `MIN_MISSED` in a row to show an outage."""
+
+MIN_MISSED = 3
+"""The length of the shortest streak whose probability in a healthy system is below `MIN_CHANCE`."""
+
+NEARBY_GAPS = (5, 20)
+"""How many gaps on each side of a streak we look at, to estimate how well the system served at that time.
+
+Both numbers are tried. The smaller number suits a system that was degraded only briefly.
+"""
+
+MIN_STREAKS = 3
+"""With this many streaks close together, a system counts as degraded. Fewer streaks count as separate outages."""
+
+
+class Streak(NamedTuple):
+    """Some or all of the operations that were missed in one gap."""
+
+    gap: Gap
+    calls: list[Call]
+    begins_with_hang: bool
+
+    def weight_by_home(self) -> Counter[str]:
+        """Return for how many failures the streak counts at the clients of each node.
+
+        One long hang says as much as several failures, so it brings a short streak up to `MIN_MISSED`.
+        """
+        weights = Counter(call.home for call in self.calls)
+        if self.begins_with_hang:
+            weights[self.calls[0].home] += max(0, MIN_MISSED - len(self.calls))
+        return weights
+
+
+def chance_of(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: Demand) -> float:
+    """Return the probability that a streak is chance and not this `outage`, judging by the `gaps` around it."""
+    weights = streak.weight_by_home()
+    chance_if_healthy = STRAY_CHANCE ** weights.total()
+    chances = [chance_if_healthy]
+    for reach in NEARBY_GAPS:
+        comparable = _comparable_gaps(gaps.near(outage.at_most, reach), streak.calls[0], outage, demand)
+        if len(comparable) < MIN_STREAKS:
+            continue
+        others = [gap.missed for gap in comparable.values() if gap is not streak.gap]
+        share = _share_that_fails(others, answer_count=max(comparable) - min(comparable))
+
+        degraded_homes = {call.home for call in chain(*others)}
+        weight_at_degraded = sum(weights[home] for home in degraded_homes)
+        weight_at_healthy = weights.total() - weight_at_degraded
+        chance = share**weight_at_degraded * STRAY_CHANCE**weight_at_healthy
+        if not weight_at_healthy:
+            chance *= len(gaps.with_misses)  # Each streak of the run could have grown that long.
+        chances.append(chance)
+    return max(chances)
+
+
+def _comparable_gaps(
+    by_number: dict[int, Gap], example: Call, outage: OutageEstimate, demand: Demand
+) -> dict[int, Gap]:
+    """Return the gaps that missed an operation like `example`, which was missed in this outage.
+
+    An operation is alike if it followed the same fault, and either failed or waited more than half as long.
+    """
+    wait_ns = outage.end_ns - outage.start_ns
+    if example.is_answered:
+        wait_ns = min(wait_ns, example.elapsed_ns)
+
+    def faults_before(call: Call) -> int:
+        return bisect_right(demand.fault_starts_ns, demand.attributed_time_ns(call))
+
+    fault_count = faults_before(example)
+
+    def is_alike(call: Call) -> bool:
+        is_as_bad = not call.is_answered or 2 * call.elapsed_ns > wait_ns
+        return is_as_bad and faults_before(call) == fault_count
+
+    return {number: gap for number, gap in by_number.items() if any(map(is_alike, gap.missed))}
+
+
+def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> float:
+    """Estimate the probability that an operation is missed, from streaks with `answer_count` answers between them."""
+    missed_count = sum(map(len, streaks))
+    count = missed_count + answer_count
+    # There are two estimates: the share of missed operations, and the share of answers that a streak follows. They
+    # agree if failures are independent. The second estimate is lower if the streaks are real outages.
+    share = min(missed_count / count, len(streaks) / answer_count)
+    return (share * count + MIN_MISSED) / (count + MIN_MISSED)  # A small sample may flatter, so we add a few failures.

@@ -1,0 +1,92 @@
+"""What clients can know about an outage: its likely start and end, between a lower and an upper bound.
+
+    answers              |   |                        |   |
+    missed operations           x    x   x    x
+    at_least                    [-------------]
+    start_ns to end_ns          [---------------------]
+    at_most                  [------------------------]
+
+Clients see the system only when they ask. A failure proves only that the system was down when the operation was sent,
+because the client chose how long to wait. So the bounds depend on the rate, and not on the timeout.
+
+Even if nothing proves an outage, a short one may hide between two answers. Its estimate has a length of 0, and only the
+upper bound says something: "down for under 0.16 s".
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.spans import Span, clip_span
+from chaosctl.support.units import NS_PER_MS, NS_PER_S
+
+MIN_NOTABLE_NS = 50 * NS_PER_MS
+"""Reports neither list nor count shorter outages, because most machines cause some of those."""
+
+
+class OutageEstimate(NamedTuple):
+    """When some clients were not served, as far as their operations show."""
+
+    at_most: Span
+    """The upper bound, such as the whole time between two answers."""
+    at_least: Span
+    """The lower bound: the time for which operations prove that the system was down."""
+    start_ns: int
+    end_ns: int
+    missed: Sequence[Call] = ()
+    """The operations that failed or had to wait, in the order in which they were due."""
+    f: str = ""
+    """The kind of operation that was missed, such as "write", if other kinds got answers meanwhile. Otherwise ""."""
+    is_open: bool = False
+    """Whether the outage lasted until the load ended."""
+
+    @property
+    def seconds(self) -> float:
+        return (self.end_ns - self.start_ns) / NS_PER_S
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether there was an outage at all."""
+        return self.start_ns != self.end_ns
+
+    @property
+    def span(self) -> Span:
+        return self.start_ns, self.end_ns
+
+    @property
+    def earliest_start_ns(self) -> int:
+        return self.at_most[0]
+
+    @property
+    def latest_end_ns(self) -> int:
+        return self.at_most[1]
+
+    def as_unproven(self) -> "OutageEstimate":
+        """Return an estimate with a length of 0, and the same upper bound."""
+        return self._replace(at_least=(self.start_ns, self.start_ns), end_ns=self.start_ns, is_open=False)
+
+    def within(self, spans: Sequence[Span]) -> Iterator["OutageEstimate"]:
+        """Yield the parts that lie within sorted, disjoint spans. A part outside of `at_least` is unproven."""
+        for since_ns, until_ns in clip_span(self.at_most, spans):
+            proven_since_ns, proven_until_ns = max(since_ns, self.at_least[0]), min(until_ns, self.at_least[1])
+            part = self._replace(
+                at_most=(since_ns, until_ns),
+                at_least=(proven_since_ns, proven_until_ns),
+                start_ns=max(since_ns, self.start_ns),
+                end_ns=min(until_ns, self.end_ns),
+                is_open=self.is_open and until_ns == self.latest_end_ns,
+            )
+            yield part if proven_since_ns <= proven_until_ns else part.as_unproven()
+
+
+def notable_outages(estimates: Iterable[OutageEstimate]) -> list[OutageEstimate]:
+    """Return the outages that reports list and count, in order. Where outages overlap, only the longest is kept."""
+    long_enough = [each for each in estimates if each.end_ns - each.start_ns >= MIN_NOTABLE_NS]
+    outages: list[OutageEstimate] = []
+    for outage in sorted(long_enough, key=attrgetter("start_ns")):
+        if outages and outage.start_ns < outages[-1].end_ns:
+            outages[-1] = max(outages[-1], outage, key=attrgetter("seconds"))
+        else:
+            outages.append(outage)
+    return outages

@@ -1,0 +1,72 @@
+"""How long operations take without faults, so that metrics can tell which ones a fault has slowed down.
+
+Healthy nodes differ, because a follower has to ask its leader first. If a write usually takes 2 ms at the leader and
+5 ms at a follower, then the slower node sets the limit for both: a write is *slow* if it takes more than 20 ms.
+"""
+
+from statistics import median_low
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.phases import BEFORE, FAULTS, Phases
+from chaosctl.analysis.history.records import NOT_SENT
+
+SLOW_FACTOR = 4
+"""An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
+
+
+class Route(NamedTuple):
+    """One kind of operation at one node."""
+
+    f: str
+    node: str
+
+
+class UsualLatencies:
+    """The median latency of each route without faults. It is unknown if the route gave no answer in that time."""
+
+    def __init__(self, calls_by_route: dict[Route, list[Call]], phases: Phases) -> None:
+        self._ns_by_route: dict[tuple[str, str], int] = {}
+        self._slow_above_ns_by_f: dict[str, int] = {}
+        for route, calls in calls_by_route.items():
+            if usual_ns := _median_without_faults_ns(calls, phases):
+                self._ns_by_route[route] = usual_ns
+                limit_so_far_ns = self._slow_above_ns_by_f.get(route.f, 0)
+                self._slow_above_ns_by_f[route.f] = max(limit_so_far_ns, SLOW_FACTOR * usual_ns)
+
+    def latency_ns(self, call: Call) -> int:
+        """Return how long such an operation of these clients usually takes, or 0 if that is unknown."""
+        return self._ns_by_route.get((call.invoked.f, call.home), 0)
+
+    def expected_answer_ns(self, call: Call) -> int:
+        """Return when a healthy system would have answered."""
+        sent_ns = call.due_ns if call.error == NOT_SENT else call.invoked.time
+        return sent_ns + self.latency_ns(call)
+
+    def may_be_slow(self, call: Call) -> bool:
+        """Return whether an operation was slow. If the limit for its kind is unknown, any wait counts."""
+        return call.elapsed_ns > self._slow_above_ns_by_f.get(call.invoked.f, 0)
+
+    def was_surely_slow_at(self, call: Call, time_ns: int) -> bool:
+        """Return whether an operation under way was already slow at a time. If the limit is unknown, no wait counts."""
+        limit_ns = self._slow_above_ns_by_f.get(call.invoked.f)
+        return limit_ns is not None and time_ns - call.due_ns > limit_ns
+
+
+def _median_without_faults_ns(calls: list[Call], phases: Phases) -> int | None:
+    """Return the median latency of the answers while no fault was active, if there were any.
+
+    An outage may go on long after its fault has ended, and its slow answers would raise this median. So we cap the
+    value at the median latency before the first fault. If no answer came before the first fault, the cap is the median
+    of the faster half of the answers.
+    """
+    phase_at = phases.phase_at
+    answers = [call for call in calls if call.is_in_time]
+    calm = [call for call in answers if FAULTS not in (phase_at(call.due_ns), phase_at(call.ended_ns))]
+    if not calm:
+        return None
+    calm_ns = sorted(call.elapsed_ns for call in calm)
+    before_ns = [call.elapsed_ns for call in calm if phase_at(call.ended_ns) == BEFORE]
+    faster_half_ns = calm_ns[: len(calm) // 2 + 1]
+    cap_ns = median_low(before_ns or faster_half_ns)
+    return min(median_low(calm_ns), cap_ns)

@@ -1,0 +1,136 @@
+"""Chooses the sentence that explains a verdict, among all that the checks, thresholds and gaps have to say."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.gap import CoverageGap
+from chaosctl.analysis.verdict.machine import describe_disturbance
+from chaosctl.analysis.verdict.overload import OVERLOADED
+from chaosctl.analysis.verdict.result import CheckResult, Verdict, in_report_order
+from chaosctl.experiment.model import ExpectTable
+from chaosctl.support.text import as_sentence, plural
+
+
+class VerdictGrounds(NamedTuple):
+    """All that a verdict follows from."""
+
+    checks: dict[str, CheckResult]
+    thresholds: list[ThresholdResult]
+    gaps: list[CoverageGap]
+
+
+class VerdictReason(NamedTuple):
+    """A sentence that explains the verdict."""
+
+    text: str
+    disturbance: str = ""
+    """How a busy machine changed the result, if `text` says so."""
+    cause: str = ""
+    """A short label that runs with the same reason share, such as the name of a check."""
+    text_without_advice: str = ""
+    """If `text` ends with advice: the part before it."""
+
+
+class VerdictTexts(NamedTuple):
+    """The fields of a `VerdictDocument` that explain it."""
+
+    why: str
+    why_without_advice: str
+    cause: str
+    reasons: list[str]
+    disturbance: str
+    why_cites_disturbance: bool
+
+
+def explain(
+    verdict: Verdict, grounds: VerdictGrounds, remark: VerdictReason | None, expect: ExpectTable, recording: Recording
+) -> VerdictTexts:
+    """Return the main reason for a verdict followed by the `remark`, and how a busy machine disturbed the run."""
+    checks, thresholds, gaps = grounds
+    ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
+    reasons = [VerdictReason(gap.text, gap.disturbance, gap.cause, text_without_advice=gap.reason) for gap in gaps]
+    if verdict is Verdict.UNKNOWN:
+        reasons = _with_overriding_reason(reasons, recording, ordered_checks)
+    main = _main_reason(verdict, ordered_checks, thresholds, reasons)
+
+    why = main.text
+    cited_disturbances = [main.disturbance]
+    if remark:
+        why = f"{as_sentence(main.text)} {remark.text}"  # The user's own check may not end its sentence.
+        cited_disturbances.append(remark.disturbance)
+    why_without_advice = ""
+    if verdict is Verdict.UNKNOWN:
+        why_without_advice = main.text_without_advice or main.text
+
+    disturbance = _disturbance(recording, [*reasons, *checks.values(), *thresholds])
+    return VerdictTexts(
+        why=why,
+        why_without_advice=why_without_advice,
+        cause=main.cause,
+        reasons=[reason.text for reason in reasons],
+        disturbance=disturbance,
+        why_cites_disturbance=bool(disturbance) and disturbance in cited_disturbances,
+    )
+
+
+def reason_from(label: str, result: CheckResult | ThresholdResult) -> VerdictReason:
+    reason = result.why_without_advice or result.why
+    return VerdictReason(
+        f"{label}: {result.why}", result.disturbance, cause=label, text_without_advice=f"{label}: {reason}"
+    )
+
+
+def _with_overriding_reason(
+    reasons: list[VerdictReason], recording: Recording, checks: Mapping[str, CheckResult]
+) -> list[VerdictReason]:
+    """Put a suspected bug, or else the advice on short timeouts, before the other reasons for an unknown verdict."""
+    for name, check in checks.items():
+        if check.is_suspected:
+            # The check found what may be a bug, but the run could not prove it. No other reason may hide that.
+            # Only an overload comes before it, as its likely cause.
+            overloads = [reason for reason in reasons if reason.cause == OVERLOADED]
+            others = [reason for reason in reasons if reason.cause != OVERLOADED]
+            return [*overloads, reason_from(name, check), *others]
+    advice = recording.info.timing.timeout_advice  # Set if the system's timeouts are too short for its network.
+    if advice and recording.complete:
+        without_advice = recording.info.timing.timeout_reason
+        return [VerdictReason(advice, cause="short-timeouts", text_without_advice=without_advice), *reasons]
+    return reasons
+
+
+def _main_reason(
+    verdict: Verdict,
+    checks: Mapping[str, CheckResult],
+    thresholds: Sequence[ThresholdResult],
+    reasons_for_unknown: Sequence[VerdictReason],
+) -> VerdictReason:
+    """Return the first reason for the verdict. `checks` must be in report order."""
+    check_reasons = [reason_from(name, check) for name, check in checks.items() if check.result is verdict]
+    threshold_reasons = [
+        reason_from(threshold.metric, threshold) for threshold in thresholds if threshold.result == verdict
+    ]
+    match verdict:
+        case Verdict.FAIL:
+            return (check_reasons + threshold_reasons)[0]
+        case Verdict.UNKNOWN:
+            return [*reasons_for_unknown, *check_reasons, *threshold_reasons][0]
+        case _:
+            parts = []
+            if checks:
+                parts.append(f"{len(checks)} {plural(len(checks), 'check')} passed")
+            if thresholds:
+                parts.append(f"{len(thresholds)} {plural(len(thresholds), 'threshold')} met")
+            return VerdictReason(", ".join(parts))
+
+
+def _disturbance(recording: Recording, results: Sequence[VerdictReason | CheckResult | ThresholdResult]) -> str:
+    """Return how a busy machine disturbed the run, or "" if it did not."""
+    if disturbance := describe_disturbance(recording):
+        return disturbance
+    # A delay that is too brief to disturb the run may still have left one result unknown.
+    for result in results:
+        if result.disturbance:
+            return result.disturbance
+    return ""

@@ -1,0 +1,159 @@
+"""Finds the faults that have tested nothing, because they never started or had no effect, and says what to change.
+
+For example:
+
+    Fault "loss" had no effect: it affected no node and no message. Raise its probability.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.choices import was_chosen_before
+from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.history.event_types.runner import FileDamaged, NoFileDamaged, NotTried
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.gap import CoverageGap
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.faults.row import FaultRow, MissedStart
+
+MISSED_CALLS = {
+    "slow": "chaosctl saw no sync of its target meanwhile, and cannot see those through io_submit or io_uring. "
+    "If it uses neither, let the fault last longer, send writes, or check that the program syncs its data",
+    "fsync-error": "chaosctl saw no sync in {data} meanwhile, and cannot see those through io_submit or io_uring. "
+    "If its target uses neither, let the fault last longer, send writes, or check that it syncs its data there",
+    "full": "chaosctl saw no write in {data} meanwhile, and cannot see those through mmap, io_submit or io_uring. "
+    "If its target uses none of these, let the fault last longer, send writes, or check that it keeps its data there",
+}
+"""Why a disk fault had no effect, and what to do, by its mode."""
+
+
+class _FaultHistory:
+    """The recorded rows of one fault, over all its occurrences.
+
+    Each occurrence has a row for when it was "applied" and one for when it was "healed". The second says how many nodes
+    or messages it `touched`. A fault that could not start has a row "never" instead.
+    """
+
+    def __init__(self, rows: list[FaultRow]) -> None:
+        self.first_row, self.last_row = rows[0], rows[-1]
+        self.name = self.first_row.name
+        self.fault = self.first_row.fault
+        self.occurrences = {row.occurrence for row in rows}
+        self.starts = [row for row in rows if row.phase == "applied"]
+        self.missed_starts = [MissedStart(row.why, row.advice) for row in rows if row.phase == "never" and row.why]
+        self.had_effect = any(row.touched for row in rows if row.phase == "healed")
+
+
+def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
+    """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
+    applied = [row for row in recording.faults if row.phase == "applied"]
+    disk_faults = {row.name for row in applied if _needs_disk_calls(recording, row.fault)}
+    any_effect = any(row.touched for row in recording.faults)
+    if not recording.info.sees_messages and applied and not any_effect and not disk_faults:
+        # The nodes may share their state in a way that no partition cuts, so we advise a crash instead. A disk fault
+        # has more exact advice, in MISSED_CALLS.
+        text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
+        yield CoverageGap("no-effect", text)
+        return
+
+    for name, history in _tried_faults(recording).items():
+        if not history.starts:
+            yield CoverageGap(f"not-started/{name}", _describe_missed_start(recording, history))
+        elif why := _describe_missed_effect(recording, history, needs_disk_calls=name in disk_faults):
+            yield CoverageGap(f"no-effect/{name}", why)
+
+
+def _tried_faults(recording: Recording) -> dict[str, _FaultHistory]:
+    """Return each fault by its name, without the disk faults that the report lists as not tried."""
+    not_tried = {event.fault for event in events_of(recording, NotTried)}
+    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
+    for row in recording.faults:
+        if isinstance(row.fault, Disk) and row.name in not_tried:
+            continue
+        rows_by_fault[row.name].append(row)
+    return {name: _FaultHistory(rows) for name, rows in rows_by_fault.items()}
+
+
+def _describe_missed_start(recording: Recording, history: _FaultHistory) -> str:
+    """Return why a fault never started, with advice unless the run was cut short."""
+    missed = history.missed_starts[0] if history.missed_starts else MissedStart("its time did not come")
+    text = f'Fault "{history.name}" did not start: {missed.why}.'
+    if not recording.complete:
+        return text
+    advice = missed.advice or "Change its time or target"
+    return f"{text} {advice}."
+
+
+def _describe_missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_calls: bool) -> str | None:
+    """Return why a fault that started has tested nothing, or None if it had an effect or needs none."""
+    name, fault = history.name, history.fault
+    if why := _why_no_damage(recording, history):
+        return f'Fault "{name}" damaged no file{why}.'
+    if history.had_effect:
+        return None
+    if isinstance(fault, Disk) and needs_disk_calls:
+        return f'Fault "{name}" had no effect: {MISSED_CALLS[fault.mode]}.'
+    if _is_excused_from_effect(recording, history):
+        return None
+    return f'Fault "{name}" had no effect: {_why_no_effect(recording, history)}.'
+
+
+def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
+    """Return what was seen of a fault that started but touched nothing, with advice only if its kind has some."""
+    start_ns = history.starts[0].time
+    if was_chosen_before(recording, start_ns):
+        return "it met no open decision, because the value was chosen before it began"
+    if advice := history.last_row.why or history.fault.advice_for_effect():
+        return f"it affected no node and no message. {advice}"
+    sent_count = sum(start_ns <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
+    return f"it affected no node and no message, while clients sent {count_text(sent_count, 'operation')}"
+
+
+def _why_no_damage(recording: Recording, history: _FaultHistory) -> str:
+    """Return why a crash that should damage a file never did so, or "" in any other case.
+
+    The text continues the sentence 'Fault "..." damaged no file', so it begins with punctuation.
+    """
+    fault = history.fault
+    occurrences = history.occurrences
+    if not (isinstance(fault, Crash) and fault.damage):
+        return ""
+    if any(event.occurrence in occurrences for event in events_of(recording, FileDamaged)):
+        return ""
+    spared = next((event for event in events_of(recording, NoFileDamaged) if event.occurrence in occurrences), None)
+    if spared is None:
+        return ", because its node did not start again"
+    if spared.reason == "no-minority":
+        return (
+            f": with {spared.node}, more than a minority of the nodes would have been damaged in this run. "
+            "Name the same node in each `target`, or add nodes"
+        )
+    if fault.file != "*":
+        return f': no file of {spared.node} that matches "{fault.file}" had data. Correct `file`, or crash it later'
+    return f": {spared.node} had stored nothing in {{data}}. Let the program keep its files there, or crash it later"
+
+
+def _needs_disk_calls(recording: Recording, fault: Fault) -> bool:
+    """Return whether a fault has an effect only if its target uses the disk."""
+    return isinstance(fault, Disk) and (fault.mode == "slow" or recording.info.subject_kind != "pattern")
+
+
+def _is_excused_from_effect(recording: Recording, history: _FaultHistory) -> bool:
+    """Return whether it is acceptable that a fault had no effect on a user's system.
+
+    A crash may find its node still down from the previous one, so we excuse it if any node was down. A partition may
+    separate nodes that exchange no messages, as in a correct generator of unique IDs.
+    """
+    if recording.info.subject_kind == "pattern":
+        return False
+    if recording.info.setup.is_stepwise and history.last_row.met_no_traffic:
+        # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
+        # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
+        return not history.fault.targets_certain_messages(history.first_row)
+    if isinstance(history.fault, Crash):
+        return any(nodes_down_at(recording, row.time) for row in history.starts)
+    return any(row.cuts for row in history.starts)

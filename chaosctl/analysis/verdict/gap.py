@@ -1,0 +1,24 @@
+"""A reason why a run proves nothing. `coverage.py` collects them."""
+
+from typing import NamedTuple
+
+BUSY_MACHINE = "busy-machine"
+"""The cause of a gap that the delays of the machine explain."""
+
+
+class CoverageGap(NamedTuple):
+    """A reason why a run proves nothing. Runs with the same gap share its `cause`; `text` has this run's details."""
+
+    cause: str
+    reason: str
+    advice: str | None = None
+
+    @property
+    def text(self) -> str:
+        """The reason, followed by the advice if there is any."""
+        return self.reason if self.advice is None else f"{self.reason} {self.advice}"
+
+    @property
+    def disturbance(self) -> str:
+        """The text if it is about a busy machine, and otherwise empty."""
+        return self.text if self.cause == BUSY_MACHINE else ""

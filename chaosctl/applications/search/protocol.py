@@ -1,0 +1,206 @@
+"""What a search and an instance of the application say to each other.
+
+The search sends *orders* to the instance's stdin, which answers with *reports* on stdout. Each is one line of JSON:
+
+    search                  instance
+    Job               ->
+                      <-    InstanceStarted
+    UseWarmUpCache    ->                        if another instance has warmed up already
+                      <-    ScenarioPassed
+                      <-    ReadyForTrials
+    UseTrialCache     ->                        before a trial, if the cache has changed
+    RunTrial          ->                        for each trial
+                      <-    TrialDone
+    Finish            ->
+
+The other reports may come at any time. The instance also writes an empty line every second, its *pulse*, without which
+it counts as frozen.
+"""
+
+import os
+from collections.abc import Callable
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Literal, Protocol
+
+import msgspec
+
+from chaosctl.applications.execution.more_references import TrialCache
+from chaosctl.applications.execution.warm_up import WarmUpCache
+from chaosctl.applications.experiment.trials import TrialTable
+from chaosctl.applications.oracle.verdict.causes import Suspect
+from chaosctl.applications.records.warm_up import WarmUp
+from chaosctl.applications.search.sharing import Shares
+from chaosctl.experiment.toml.parsing import read_file
+from chaosctl.runner.result import Failed
+
+MAX_CACHE_BYTES = 32_000
+"""The size of the largest cache that is passed on to other instances.
+
+An order must fit into the buffer of a pipe, or sending it to a frozen instance would block the search.
+"""
+
+MAX_EXTRA_EXITS = 2
+"""How many more exits of its programs an instance may have than the first instance had.
+
+A program may exit a few times until its server is up. But a program that cannot get its port exits again and again.
+"""
+
+PULSE_S = 1.0
+
+
+class Job(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """The first line that the process reads, which says what to start.
+
+    The task "trials" takes trials from a search, and "run" makes one ordinary run. A "check" only tests that this
+    machine has the files and programs.
+    """
+
+    task: Literal["trials", "run", "check"]
+    files: list[str]
+    """Where the experiment file may be on this machine."""
+    digest: str
+    """The digest of the experiment file, which shows whether this machine has the same version."""
+    name: str = ""
+    """The name of the experiment if the job belongs to a search, as its "trials" or their "check"."""
+    overrides: list[str] = []
+    seed: int | None = None
+    results: str = ""
+    is_temporary: bool = False
+    """Whether the instance deletes the folder `results` if the process that has sent the job is gone."""
+    is_alone: bool = False
+    """Whether no other instance will run beside it."""
+
+
+def job_for(file: Path, overrides: list[str], **fields: Any) -> Job:
+    """Return a job whose file another machine may have at the same path, or below its current folder."""
+    return Job(
+        files=[str(file.absolute()), os.path.relpath(file)], digest=file_digest(file), overrides=overrides, **fields
+    )
+
+
+def file_digest(file: Path) -> str:
+    return sha256(read_file(file)).hexdigest()
+
+
+class RunTrial(msgspec.Struct, frozen=True, tag=True):
+    """Order: run a trial."""
+
+    name: str
+    fault: TrialTable
+    known_causes: set[str]
+    """What earlier trials have waited for in vain. This trial does not wait the full time for it again."""
+
+
+class UseWarmUpCache(msgspec.Struct, frozen=True, tag=True):
+    """Order: shorten the warm-up with the results of another instance's warm-up, unless it is too late for that."""
+
+    cache: WarmUpCache
+
+
+class UseTrialCache(msgspec.Struct, frozen=True, tag=True):
+    """Order, between two trials: take over what other instances have learned after their trials."""
+
+    cache: TrialCache
+
+
+class Finish(msgspec.Struct, frozen=True, tag=True):
+    """Order: end the run normally, with its checks."""
+
+
+class InstanceStarted(msgspec.Struct, frozen=True, tag=True):
+    """Report: the run has its folder."""
+
+    folder: str
+
+
+class CurrentActivity(msgspec.Struct, frozen=True, tag=True):
+    """Report: what the instance is doing now, for the status line."""
+
+    activity: str
+
+
+class Warned(msgspec.Struct, frozen=True, tag=True):
+    """Report: a warning for the user about the instance's machine or files."""
+
+    text: str
+
+
+class ScenarioPassed(msgspec.Struct, frozen=True, tag=True):
+    """Report: the application is up, and has served the user's scenario once."""
+
+    exit_count: int
+    """How often its programs have ended by themselves."""
+
+    def is_like(self, first: "ReadyForTrials") -> bool:
+        return self.exit_count <= first.exit_count + MAX_EXTRA_EXITS
+
+
+class ReadyForTrials(msgspec.Struct, frozen=True, tag=True):
+    """Report: the instance has watched the application without faults, and is ready for trials."""
+
+    exit_count: int
+    warm_up: WarmUp
+    cache: WarmUpCache | None = None
+
+    def is_like(self, first: "ReadyForTrials") -> bool:
+        has_same_requests = self.warm_up.outline == first.warm_up.outline
+        return has_same_requests and self.exit_count <= first.exit_count + MAX_EXTRA_EXITS
+
+
+class TrialDone(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """Report: the result of a trial."""
+
+    suspects: list[Suspect]
+    """The trial with its first symptom that is not accepted, or nothing if the trial has ended well.
+
+    A *symptom* is one thing that is wrong. If it only asks whether some data matters, the next gets an entry too.
+    """
+    is_serialized: bool
+    """Whether a race did not happen, because the second request only waited inside the program."""
+    is_broken: bool = False
+    """Whether the application has not recovered, so that this instance takes no more trials."""
+    known_causes: set[str] = set()
+    """Those of the order `RunTrial`, and what this trial has waited for in vain."""
+    cache: TrialCache = TrialCache()
+
+    @property
+    def suspect(self) -> Suspect | None:
+        """The trial with its most certain symptom."""
+        return self.suspects[0] if self.suspects else None
+
+
+Order = UseWarmUpCache | UseTrialCache | RunTrial | Finish
+Report = InstanceStarted | CurrentActivity | Warned | ScenarioPassed | ReadyForTrials | Shares | TrialDone | Failed
+
+
+class InstanceEnded(msgspec.Struct, frozen=True, tag=True):
+    """The last report, which comes from whoever has started the process."""
+
+    failure: Failed | None = None
+    is_killed: bool = False
+    """Whether the process was killed or lost, so that the failure says nothing about the application.
+
+    A cluster returns no recording then.
+    """
+    folder: str = ""
+    archive: bytes = b""
+    """The run's folder as a tar archive, if the instance ran on a cluster."""
+
+    @property
+    def is_own_failure(self) -> bool:
+        """Whether the instance itself has reported an error, and was not just killed or interrupted."""
+        return self.failure is not None and not self.is_killed
+
+
+Listener = Callable[[Report | InstanceEnded], None]
+"""Receives the reports, in another thread. The first is `CurrentActivity`, as soon as the instance has a machine."""
+
+
+class Instance(Protocol):
+    """A running instance."""
+
+    def send(self, order: Order) -> None: ...
+
+    def interrupt(self) -> None:
+        """Make the instance end now, and keep what it has recorded."""

@@ -1,0 +1,163 @@
+"""Tells the user which times in a file do not suit its network.
+
+timeouts.py lengthens only the defaults. A value that the file sets stays as it is, and may then get advice:
+
+    Some timeouts are too short for a round trip of 100 ms. Set workload.timeout = "5s".
+"""
+
+from collections.abc import Iterator
+from math import ceil
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.round_trips import factor_for
+from chaosctl.experiment.timeouts import Timeouts, TimeSetting
+from chaosctl.experiment.topology import RoundTrip
+from chaosctl.experiment.values import duration_text
+from chaosctl.node.pattern import Pattern, RequestTimeout
+
+ROUND_TRIPS_PER_OPERATION = 4
+"""How many round trips a client's timeout should cover: to its node, to the leader, and two phases of the protocol."""
+
+LOCAL_FIRST_ELECTION_S = 0.5
+"""How long a pattern may need to elect its first leader on a local network."""
+
+
+class _TimingProblem(NamedTuple):
+    """Why a time in the file does not suit its network, and what to change."""
+
+    reason: str
+    remedy: str
+
+
+class TimeoutAdvice:
+    """What `chaosctl validate` and the reports say about the `Timeouts` of an experiment."""
+
+    def __init__(self, experiment: Experiment, pattern: Pattern | None, timeouts: Timeouts) -> None:
+        self._experiment = experiment
+        self._has_elections = pattern is not None and pattern.leader_event is not None
+        self._timeouts = timeouts
+        self._round_trips = timeouts.round_trips
+        # We name no option that follows the timeout of clients, because the file need not set it.
+        self._options = {name: each for name, each in timeouts.used_options.items() if not each.follows_clients}
+        self._settings = (*self._options.values(), timeouts.client_timeout)
+
+    @property
+    def too_short_options(self) -> tuple[str, ...]:
+        """The timeouts in the file that are so short that even a correct protocol may make no progress."""
+        return tuple(name for name, option in self._options.items() if self._is_too_short(option))
+
+    @property
+    def text(self) -> str:
+        """What to change so that the times in the file suit its network; empty if they do."""
+        problems = [self._timeout_problem(), self._first_election_problem()]
+        return " ".join(f"{problem.reason} {problem.remedy}" for problem in problems if problem)
+
+    @property
+    def reason(self) -> str:
+        """The first reason why the times in the file do not suit its network; empty if they do."""
+        problem = self._timeout_problem() or self._first_election_problem()
+        return problem.reason if problem else ""
+
+    @property
+    def warning(self) -> str:
+        """A warning about the timeouts that expire before an answer can arrive over the slowest link, or "".
+
+        A correct system may still pass its checks with such timeouts, so every report must show this warning.
+        """
+        hopeless = [each for each in self._options.values() if each.expires_within(self._round_trips.between_nodes)]
+        if not hopeless:
+            return ""
+        names = " and ".join(f'{option.key} = "{duration_text(option.value_s)}"' for option in hopeless)
+        verb = "expires" if len(hopeless) == 1 else "expire"
+        victims = "Elections and requests" if self._has_elections else "Requests"
+        problem = f"{names} {verb} within {_round_trip_text(self._round_trips.between_nodes)}."
+        return f"{problem} {victims} that need so slow a link may fail. `chaosctl validate` suggests values."
+
+    def server_warning(self, failure_timeout_s: float) -> str:
+        """Return the `warning` for a real server whose nodes give up on each other after this time."""
+        if failure_timeout_s > self._round_trips.between_nodes.seconds:
+            return ""
+        timeout = f"The server's timeout of {duration_text(failure_timeout_s)}"
+        round_trip = _round_trip_text(self._round_trips.between_nodes)
+        return f"{timeout} expires within {round_trip}. Elections that need so slow a link may fail."
+
+    def notes(self) -> Iterator[str]:
+        """Yield what a user should know before a run: grown defaults, and times that are too short or too long."""
+        if grown := {setting.key: setting.default_s for setting in self._settings if setting.has_grown}:
+            if self._timeouts.factor <= 1:
+                cause = _round_trip_text(self._round_trips.to_clients)
+            elif self._experiment.network.timeout_factor:
+                cause = f"network.timeout_factor = {self._timeouts.factor}"
+            else:
+                cause = _round_trip_text(self._round_trips.between_nodes)
+            yield f"These timeouts and intervals follow from {cause}: {_assignments_text(grown)}."
+        for name, seconds in self._timeouts.following_maxima.items():
+            yield f'system.options.{name} follows the minimum, and is "{duration_text(seconds)}".'
+        if self.text:
+            yield self.text
+        for option in filter(self._timeouts.means_never, self._timeouts.options.values()):
+            yield f'{option.key} is longer than the run, so it means "never". chaosctl does not wait for it.'
+
+    def _is_too_short(self, setting: TimeSetting) -> bool:
+        """Return whether a timeout may expire although nothing has failed."""
+        # We do not use `Timeouts.factor`, which the file can set. What the links need depends only on their round trip.
+        needed_factor = factor_for(self._round_trips.between_nodes)
+        if setting is self._timeouts.client_timeout and setting.expires_within(self._round_trips.to_clients):
+            return True
+        if setting.kind == RequestTimeout:
+            needed_s = ROUND_TRIPS_PER_OPERATION * self._round_trips.between_nodes.seconds
+        else:
+            # Many timeouts must cover several round trips, and only their default tells how many. So we demand half
+            # of the default that suits this network.
+            needed_s = round(needed_factor * setting.local_default_s, 9) / 2
+        # That estimate applies only to a slow network. On a local one, a timeout must merely outlast a round trip.
+        is_below_need = setting.is_timeout and needed_factor > 1 and setting.value_s < needed_s
+        return is_below_need or setting.expires_within(self._round_trips.by_message_type)
+
+    def _timeout_problem(self) -> _TimingProblem | None:
+        """Say which timeouts to set to which values, if one of them is too short."""
+        if not any(map(self._is_too_short, self._settings)):
+            return None
+        # Name every timeout below its default. Otherwise the user would fix one, and only then learn about the next.
+        factor = factor_for(self._round_trips.by_message_type)
+        advised_s: dict[str, float] = {}
+        for setting in self._settings:
+            suitable_s = max(setting.default_s, round(factor * setting.local_default_s, 9))
+            if setting.is_timeout and setting.value_s < suitable_s:
+                advised_s[setting.key] = suitable_s
+        if not advised_s:
+            return None
+        cause = self._round_trips.by_message_type
+        # If we advise only the default timeout of clients, their own links may be the cause.
+        client_timeout = self._timeouts.client_timeout
+        if advised_s == {client_timeout.key: client_timeout.default_s}:
+            cause = max(cause, self._round_trips.to_clients, key=attrgetter("seconds"))
+        remedy = f"Set {_assignments_text(advised_s)}."
+        return _TimingProblem(f"Some timeouts are too short for {_round_trip_text(cause)}.", remedy)
+
+    def _first_election_problem(self) -> _TimingProblem | None:
+        """Say by how much to delay the faults, if one may come before the first election is over."""
+        if self._timeouts.factor == 1 or not self._has_elections:
+            return None
+        starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
+        election_s = self._timeouts.factor * LOCAL_FIRST_ELECTION_S
+        if not starts or min(starts) >= election_s:
+            return None
+        remedy = f'Add {ceil(election_s - min(starts))} s to "duration" and to "at" of each fault.'
+        return _TimingProblem(f"The first election may take {election_s:g} s on this network.", remedy)
+
+
+def _round_trip_text(round_trip: RoundTrip) -> str:
+    """Return a phrase such as "a round trip of 240 ms between n1 and n3"."""
+    words = [f"a round trip of {round(1000 * round_trip.seconds, 1):g} ms"]
+    if round_trip.place:
+        words.append(round_trip.place)
+    if round_trip.includes_sync:
+        words.append("with its disk sync")
+    return " ".join(words)
+
+
+def _assignments_text(seconds_by_key: dict[str, float]) -> str:
+    return ", ".join(f'{key} = "{duration_text(seconds)}"' for key, seconds in seconds_by_key.items())

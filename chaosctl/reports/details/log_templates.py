@@ -1,0 +1,144 @@
+"""Sorts the lines of the services' logs by template, and tells which templates are routine.
+
+Lines that are equal apart from numbers, IDs and paths have the same *template*. A template is *routine* if the nodes
+print it all the time, as in an access log.
+
+Time 0 is the start of the load, so what the nodes print during their first start has negative times.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from functools import cache
+from itertools import pairwise
+from typing import NamedTuple
+
+from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, read_node_logs
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.support.units import NS_PER_S
+
+MAX_RARE_COUNT = 3
+"""A node that prints a template more often is probably retrying something, or doing routine work."""
+
+MAX_TIMER_SPREAD = 1.2
+"""Lines come from a timer if their longest gap is less than this many times the shortest."""
+
+MIN_VARIANTS = 6
+"""If so many templates differ in only one word, that word is a value, such as the name of a key."""
+
+MAX_COMPARED_TEMPLATES = 5000
+
+MAX_TEMPLATE_WORDS = 40
+
+WORD = re.compile(r"[\w/#]+")
+
+REQUEST = re.compile(r"[A-Z]{3,7} +\"?/[^\s\"]*(?: HTTP/[\d.]+\"? \d{3}\b.*)?")
+"""The method and path of an HTTP request, and in an access log also its status."""
+
+DIGITS_AS_HASH = str.maketrans("0123456789", "#" * 10)
+
+Template = tuple[str, ...]
+
+
+class TemplatedLogs(NamedTuple):
+    """The lines of all nodes, with their templates."""
+
+    lines: list[LogLine]
+    templates: list[Template]
+    """The template of each line, in the order of `lines`."""
+    by_template: dict[Template, list[LogLine]]
+    routine: set[Template]
+    first_fault_ns: int
+
+    def first_printed_ns(self, template: Template) -> int:
+        return self.by_template[template][0].time
+
+
+def templated_logs_of(run: StoredRun) -> TemplatedLogs:
+    if templated_logs_of not in run.recording.cache:
+        lines = read_node_logs(run)
+        templates = _templates_of(lines)
+        by_template = defaultdict(list)
+        for line, template in zip(lines, templates, strict=True):
+            by_template[template].append(line)
+        phases = Phases.of(run.recording)
+        routine = {template for template, alike in by_template.items() if _is_routine(alike, phases)}
+        run.recording.cache[templated_logs_of] = TemplatedLogs(
+            lines, templates, by_template, routine, phases.faults_start_ns or 0
+        )
+    logs: TemplatedLogs = run.recording.cache[templated_logs_of]
+    return logs
+
+
+def _templates_of(lines: Iterable[LogLine]) -> list[Template]:
+    """Return the template of each line: its words, with one "#" in place of consecutive numbers, IDs and paths.
+
+    For example, "lost peer 10.0.0.2:80" has the template ("lost", "peer", "#").
+    """
+
+    @cache
+    def words_of(text: str) -> Template:
+        words: list[str] = []
+        for word in WORD.findall(text):
+            is_value = "#" in word or "/" in word  # It had a digit, or is a path.
+            if not is_value:
+                words.append(word)
+            elif not words or words[-1] != "#":
+                words.append("#")
+        return tuple(words)
+
+    templates = [words_of(REQUEST.sub("#", line.text).translate(DIGITS_AS_HASH)) for line in lines]
+    generalized = _generalize(templates)
+    return [generalized.get(words, words) for words in templates]
+
+
+def _generalize(templates: list[Template]) -> dict[Template, Template]:
+    """Return a more general template for each template that differs from many others in the same single word.
+
+    This finds values without digits. If there are MIN_VARIANTS lines such as "deleted key apple" and "deleted key
+    pear", they all get the template ("deleted", "key", "#").
+    """
+    compared = [words for words in dict.fromkeys(templates) if 1 < len(words) <= MAX_TEMPLATE_WORDS]
+    variants = defaultdict(list)
+    for words in compared[:MAX_COMPARED_TEMPLATES]:
+        for at in range(len(words)):
+            general = (*words[:at], "#", *words[at + 1 :])
+            if set(general) != {"#"}:
+                variants[general].append(words)
+
+    generalized = {}
+    for general, alike in variants.items():
+        if len(alike) >= MIN_VARIANTS:
+            for words in alike:
+                generalized[words] = general
+    return generalized
+
+
+def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
+    """Return whether the nodes print these lines of one template whether or not anything is wrong.
+
+    Any of three signs is enough: a node prints the template often and already repeated it before the first fault, a
+    node prints it at regular intervals, or it appears before the first fault and in most seconds of the run.
+    """
+    if lines[0].text.startswith(DROPPED_PREFIX):  # Our notice that a full log has dropped lines must stay visible.
+        return False
+    times_by_node = defaultdict(list)
+    for line in lines:
+        if line.time >= 0:
+            times_by_node[line.node].append(line.time)
+    # The run is calm until its first fault. If it has none, or begins with one, we take its first half.
+    calm_ns = phases.faults_start_ns or phases.end_ns // 2
+    for times_ns in times_by_node.values():
+        if len(times_ns) > MAX_RARE_COUNT and times_ns[1] < calm_ns:  # It repeated before any fault.
+            return True
+        # A timer may be too slow to show before the first fault.
+        gaps_ns = [later - earlier for earlier, later in pairwise(times_ns)]
+        if len(gaps_ns) > 1:
+            # Count the time before the first line and after the last, or a short series of retries would pass too.
+            longest_silence_ns = max(*gaps_ns, times_ns[0], phases.end_ns - times_ns[-1])
+            if longest_silence_ns < MAX_TIMER_SPREAD * min(gaps_ns):
+                return True
+    seconds = {line.time // NS_PER_S for line in lines}
+    is_throughout = len(seconds) > max(MAX_RARE_COUNT, phases.end_ns / NS_PER_S / 2)
+    return is_throughout and any(0 <= line.time < calm_ns for line in lines)

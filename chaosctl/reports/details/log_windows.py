@@ -1,0 +1,119 @@
+"""Finds the time between a fault and the violation, in which the services' logs may explain a failure."""
+
+from typing import NamedTuple
+
+from chaosctl.analysis.history.effects import final_reading
+from chaosctl.analysis.history.files.findings import CheckResult, Rank
+from chaosctl.analysis.history.files.node_logs import has_timed_logs
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.blame import (
+    action_behind,
+    blamed_fault,
+    damage_seen_ns,
+    first_exit_ns,
+    last_fault_before,
+)
+from chaosctl.reports.details.harms import BlamedFaults, distinct_causes, failed_checks
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.support.text import printable
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS
+
+MAX_CAUSES = 4
+
+LOG_DELAY_NS = 50 * NS_PER_MS
+"""A program may log a step just after others have seen it, and its line takes a moment to reach the runner."""
+
+
+class LogWindow(NamedTuple):
+    """The time span whose log lines may explain the failure of `check`. `period` describes the span in words."""
+
+    check: str
+    start_ns: int
+    end_ns: int
+    violation_ns: int | None
+    """When the violation was seen, or None if the run does not show when the damage was done."""
+    period: str
+
+
+def log_windows_of(run: StoredRun) -> list[LogWindow]:
+    """Return a window for each cause of a failure."""
+    if run.verdict is None or run.verdict.verdict != "fail" or not has_timed_logs(run):
+        return []
+    windows = [_window_of_check(run, harm.check, cause) for harm, cause in distinct_causes(run)[:MAX_CAUSES]]
+    return windows or [_window_of_threshold(run.recording)]
+
+
+def _window_of_check(run: StoredRun, name: str, cause: BlamedFaults) -> LogWindow:
+    """Return the window for one cause of the failed check `name`.
+
+    The window begins with the fault to blame, or else with the most likely fault, and ends with the violation. If we do
+    not know when the violation happened, the window ends at the next fault or at the end of the run.
+    """
+    check = failed_checks(run)[name]
+    faults = Phases.of(run.recording).faults
+    if cause.miss:  # A read has missed an acknowledged write.
+        violation_ns: int | None = cause.miss.read.ended_ns
+        blamed = cause.faults[0] if cause.faults else None
+    else:
+        violation_ns = _violation_ns(run.recording, check)
+        blamed = blamed_fault(check, run.recording)
+
+    start_ns, since = _start_at(blamed or _likely_fault(run.recording, check, violation_ns), run.recording)
+    if violation_ns is not None and violation_ns >= start_ns:
+        period = f"between {since} and the violation ({time_text(violation_ns)})"
+        return LogWindow(name, start_ns, violation_ns + LOG_DELAY_NS, violation_ns, period)
+
+    # The window reaches beyond the end of the blamed fault, because a write is often lost only when the fault ends. It
+    # stops at the next fault, because later lines are about that fault.
+    if blamed:
+        for later in faults:
+            if later.start_ns > blamed.end_ns:
+                return LogWindow(name, start_ns, later.start_ns, None, f"between {since} and the next fault")
+    return LogWindow(name, start_ns, END_OF_TIME, None, f"since {since}")
+
+
+def _window_of_threshold(recording: Recording) -> LogWindow:
+    """Return the window of a run in which only a threshold has failed. Any fault may have caused that."""
+    first_fault = next(iter(Phases.of(recording).faults), None)
+    start_ns, since = _start_at(first_fault, recording)
+    return LogWindow(check="", start_ns=start_ns, end_ns=END_OF_TIME, violation_ns=None, period=f"since {since}")
+
+
+def _start_at(fault: FaultPeriod | None, recording: Recording) -> tuple[int, str]:
+    """Return the start of a window that begins with this fault, and words such as "crash (1.000 s)"."""
+    if fault is None:
+        return 0, "the start"
+    # If an administrator's action came first in the same step, the window begins with that action. The action may have
+    # done the damage, which a later crash only brought out.
+    action = action_behind(fault, recording)
+    start_ns, name = (action.time, action.name) if action else (fault.start_ns, fault.row.name)
+    return start_ns, f"{printable(name, 40)} ({time_text(start_ns)})"
+
+
+def _violation_ns(recording: Recording, check: CheckResult) -> int | None:
+    """Return when the violation was seen, or None if the run shows no such moment.
+
+    An outage has no such moment. Neither has damage that is found only at the end of the run, by a final read or in the
+    effects of an application.
+    """
+    if check.has_exits:
+        return first_exit_ns(recording)
+    if not check.evidence or check.rank is Rank.PROGRESS or final_reading(recording) is not None:
+        return None
+    return damage_seen_ns(check, recording)
+
+
+def _likely_fault(recording: Recording, check: CheckResult, violation_ns: int | None) -> FaultPeriod | None:
+    """Return the fault at which a window begins if no fault is blamed.
+
+    This is the last fault before the violation, or before the last evidence of an outage. If only a final read shows
+    the failure, any fault may have caused it, so we return the first fault of the run.
+    """
+    if violation_ns is not None:
+        return last_fault_before(violation_ns, recording)
+    if check.rank is not Rank.PROGRESS:
+        return next(iter(Phases.of(recording).faults), None)
+    times_ns = [evidence.time_ns for evidence in check.evidence if evidence.time_ns is not None]
+    return last_fault_before(max(times_ns, default=END_OF_TIME), recording)

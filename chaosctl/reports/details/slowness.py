@@ -1,0 +1,95 @@
+"""Tells of answers that stay slow after a fault, because a run can pass every check and still end worse off.
+
+For example:
+
+    But latency stayed high after crash: the median was 352 ms at the end, and 2.5 ms before the faults.
+"""
+
+from collections.abc import Iterator, Sequence
+from statistics import median
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.reports.wording.formatting import format_rounded
+from chaosctl.support.units import NS_PER_MS
+
+LASTING_RISE = 3
+"""Latency has stayed high if its median at the end is this many times its median before the faults."""
+
+DISTURBED_RISE = 20
+"""The factor that replaces LASTING_RISE on a busy machine, whose own load can raise the latency."""
+
+MIN_RISE_NS = 10 * NS_PER_MS
+"""The median must also rise by this much, because a smaller rise may be the noise of the machine."""
+
+MIN_ANSWERS = 10
+"""A median of fewer answers says too little."""
+
+LAST_SHARE = 0.2
+"""The end of a run is this share of the answers after its faults. Earlier ones may be part of the recovery."""
+
+
+def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[str]:
+    """Yield a sentence if the answers of the system, or else those of one node, stayed slow after a fault."""
+    if "stages" in recording.info.load.load_keys:  # The load itself has changed.
+        return
+    rise = DISTURBED_RISE if is_disturbed else LASTING_RISE
+    demand = demand_of(recording)
+    answers = [call for call in demand.calls if call.is_answered]
+    for node in ("", *recording.info.nodes):  # "" stands for the whole system.
+        calls = [call for call in answers if not node or call.node == node]
+        before = [call for call in calls if demand.phases.phase_at(call.due_ns) == BEFORE]
+        after = [call for call in calls if demand.phases.phase_at(call.due_ns) == AFTER]
+        if min(len(before), len(after)) < MIN_ANSWERS:
+            continue
+        usual_ns = _median_ns(before)
+        slow_ns = max(rise * usual_ns, usual_ns + MIN_RISE_NS)
+        last_count = max(MIN_ANSWERS, int(LAST_SHARE * len(after)))
+        last = after[-last_count:]
+        # The very last answers must be slow too. Otherwise the system has recovered, though late.
+        if min(_median_ns(last), _median_ns(last[-MIN_ANSWERS:])) >= slow_ns:
+            end = format_rounded(_median_ns(last) / NS_PER_MS, "ms")
+            usual = format_rounded(usual_ns / NS_PER_MS, "ms")
+            where = f" at {node}" if node else ""
+            fault = _fault_before_rise(after, slow_ns, recording)
+            yield (
+                f"But latency{where} stayed high after {fault}: "
+                f"the median was {end} at the end, and {usual} before the faults."
+            )
+            return
+
+
+def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recording) -> str:
+    """Return the name of the fault after which the answers became slow for good.
+
+    `after` has the calls that were due after a fault had ended. We go backwards from the last fault, and look at the
+    calls between each fault and the next. While those calls were already slow, the blame moves to the earlier fault.
+    Here it moves from the crash to the partition, and stops there:
+
+        pause, fast answers, partition, slow answers, crash, slow answers
+    """
+    faults = Phases.of(recording).faults
+    culprit = faults[-1]
+    for position, (fault, answers) in enumerate(_answers_after_each(faults, after)):
+        # The last answers need no test, because the caller has found that the run ends slow.
+        if position > 0 and _median_ns(answers) < slow_ns:
+            break
+        culprit = fault
+    return culprit.row.name
+
+
+def _answers_after_each(
+    faults: Sequence[FaultPeriod], answers: Sequence[Call]
+) -> Iterator[tuple[FaultPeriod, Sequence[Call]]]:
+    """Yield the faults from the last to the first, each with the answers until the next. Skip a fault without any."""
+    for fault in reversed(faults):
+        first = next((index for index, call in enumerate(answers) if call.due_ns >= fault.start_ns), None)
+        if first is not None:
+            yield fault, answers[first:]
+            answers = answers[:first]
+
+
+def _median_ns(calls: Sequence[Call]) -> float:
+    return median(call.latency_ns for call in calls)

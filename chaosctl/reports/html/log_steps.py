@@ -1,0 +1,209 @@
+"""Turns the rows of a run into the arrows and notes of a page's log (log.py).
+
+Each step names the operation that caused it, if that is known, so that the page can draw one operation alone.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.order import Row
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.analysis.history.records import NOT_SENT, EventRow, MessageRow, Operation
+from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.analysis.history.variables import change_in
+from chaosctl.faults.row import FaultRow
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.sequence.arrows import MIN_LATE_NS
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
+from chaosctl.reports.sequence.excerpt.scope import ExcerptScope
+from chaosctl.reports.sequence.notes import Notes
+from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step
+from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, TracedMessage, operation_of, work_id
+from chaosctl.reports.sequence.tracing import entries_between
+from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
+from chaosctl.support.units import END_OF_TIME
+
+
+def steps_of_rows(recording: Recording, rows: Sequence[Row]) -> Iterator[Step]:
+    """Yield the steps that show these rows of the recording."""
+    shortened = Recording(
+        recording.info,
+        operations=[row for row in rows if isinstance(row, Operation)],
+        events=[row for row in rows if isinstance(row, EventRow)],
+        faults=[row for row in rows if isinstance(row, FaultRow)],
+        messages=lambda: (row for row in rows if isinstance(row, MessageRow)),
+    )
+    entries = entries_between(shortened, -END_OF_TIME, END_OF_TIME, may_skip=False)
+    steps = _Steps(recording, entries)
+    for entry in entries:
+        yield from steps.of(entry)
+
+
+class _Steps:
+    """Turns the entries of a log into arrows and notes.
+
+    The messages between a client and a node get no arrows of their own, because the arrows of the operation stand for
+    them. The exception is a lost reply, which the operation does not show.
+    """
+
+    def __init__(self, recording: Recording, entries: Sequence[Entry]) -> None:
+        self._info = recording.info
+        self._calls = _calls_by_row(recording)
+        self._clients = _clients(recording)
+        scope = ExcerptScope(-END_OF_TIME, END_OF_TIME, faults=[])
+        logs = ExcerptLogs(recording.info, scope, entries)
+        self._notes = Notes(recording, Excerpt(scope, logs, calls={}, threads=set()))
+
+        self._operation_by_exchange = _operations_by_exchange(logs)
+        self._request_by_operation: dict[int, TracedMessage] = {}
+        self._reply_by_operation: dict[int, TracedMessage] = {}
+        for message in logs.messages:
+            operation = operation_of(message.thread)
+            if operation is None:
+                continue
+            if message.sender in self._clients:
+                self._request_by_operation[operation] = message
+            if message.receiver in self._clients and message.delivered_ns is not None:
+                self._reply_by_operation[operation] = message
+
+    def of(self, entry: Entry) -> Iterator[Step]:
+        match entry:
+            case Operation() if entry.index in self._calls:
+                call = self._calls[entry.index]
+                yield self._of_invocation(call) if entry.type == "invoke" else self._of_completion(entry, call)
+            case TracedMessage() if self._is_drawn(entry):
+                yield self._of_message(entry)
+            case Delivered(time_ns=time_ns, message=message) if self._is_drawn(message):
+                is_duplicate = time_ns != message.delivered_ns
+                if is_duplicate or (message.faults and time_ns - message.row.time > MIN_LATE_NS):
+                    remark = "duplicate" if is_duplicate else "arrives only now"
+                    yield replace(self._of_message(message), time_ns=time_ns, remark=remark, is_marked=True)
+            case FaultRow():
+                yield from self._notes.of_fault(entry)
+            case Emitted():
+                yield from self._of_event(entry)
+
+    def _of_invocation(self, call: Call) -> Step:
+        """Return the arrow of a request, or a note if the request was not sent."""
+        time_ns, index, words = call.invoked.time, call.invoked.index, sent_words(call)
+        if call.error == NOT_SENT:
+            return Note(time_ns=time_ns, lifelines=(CLIENT,), text=words, operation=index)
+        arrow = Arrow(
+            time_ns=time_ns, senders=(CLIENT,), receivers=(call.node,), label=words, is_distinct=True, operation=index
+        )
+        request = self._request_by_operation.get(index)
+        return _with_fate(arrow, request) if request else arrow
+
+    def _of_completion(self, completion: Operation, call: Call) -> Step:
+        """Return the arrow of an answer, or a note if no answer came."""
+        index, words = call.invoked.index, answer_words(call)
+        if reply := self._accepted_reply(call):
+            sender, sent_ns = reply.sender, reply.row.time
+        elif completion.is_answer:
+            sender, sent_ns = call.node, completion.time
+        else:
+            return Note(time_ns=completion.time, lifelines=(CLIENT,), text=words, operation=index)
+        return Arrow(
+            time_ns=sent_ns,
+            senders=(sender,),
+            receivers=(CLIENT,),
+            label=words,
+            is_answer=True,
+            is_distinct=True,
+            operation=index,
+        )
+
+    def _accepted_reply(self, call: Call) -> TracedMessage | None:
+        reply = self._reply_by_operation.get(call.invoked.index)
+        if reply is None or reply.delivered_ns is None:
+            return None
+        if reply.delivered_ns > call.ended_ns:
+            return None  # The client had given up.
+        if reply.sender in call.last.refused_by:
+            return None  # This node refused, and the client took the operation to another node.
+        return reply
+
+    def _is_drawn(self, message: TracedMessage) -> bool:
+        row = message.row
+        is_of_operation = row.process in self._clients or (row.dest in self._clients and not message.lost_because)
+        return row.process != row.dest and not is_of_operation
+
+    def _of_message(self, message: TracedMessage) -> Arrow:
+        row = message.row
+        receiver = CLIENT if row.dest in self._clients else row.dest
+        is_of_application = row.connection > 0  # Only the connections of an application have numbers.
+        caption: str | None
+        if is_of_application:
+            thread = self._operation_by_exchange.get((row.connection, row.exchange))
+            caption = row.type
+        else:
+            thread = message.thread
+            caption = self._info.vocabulary.message_captions.get(row.type)
+        arrow = Arrow(
+            time_ns=row.time,
+            senders=(row.process,),
+            receivers=(receiver,),
+            label=words_for(row.type, message.fields, caption),
+            is_answer=row.is_answer or row.in_reply_to is not None,
+            is_periodic=message.is_periodic and thread is None,
+            operation=operation_of(thread),
+            transaction=work_id(self._info, message.fields),
+        )
+        return _with_fate(arrow, message)
+
+    def _of_event(self, event: Emitted) -> Iterator[Note]:
+        row, info = event.row, self._info
+        kinds: dict[str | None, NoteKind] = {info.leader_event: "leads", info.stepped_down_event: "steps-down"}
+        if row.role == RUNNER:
+            yield from self._notes.of_event(event)
+        elif (
+            row.event in kinds
+            or row.event in info.vocabulary.event_captions
+            or row.event in info.vocabulary.milestones
+            or change_in(row)
+        ):
+            yield Note(
+                time_ns=row.time,
+                lifelines=(row.node,),
+                text=event_words(row, info),
+                kind=kinds.get(row.event, "event"),
+                operation=None if row.event in kinds else operation_of(event.thread),
+                transaction=work_id(info, row.fields),
+            )
+
+
+def _operations_by_exchange(logs: ExcerptLogs) -> dict[tuple[int, int], int]:
+    """Return the operation behind each exchange of an application, by the numbers of connection and exchange.
+
+    An exchange is one transaction, or one call with its answer. It belongs to the request whose ID one of its messages
+    carries.
+    """
+    invocations = [entry for entry in logs.entries if isinstance(entry, Operation) and entry.type == "invoke"]
+    by_request_id = {str(invocation.value): invocation.index for invocation in invocations}
+    operations = {}
+    for message in logs.messages:
+        for request_id in message.row.ids:
+            if request_id in by_request_id:
+                operations[message.row.connection, message.row.exchange] = by_request_id[request_id]
+    return operations
+
+
+def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
+    """Return the arrow with what became of its message: it was lost, is still on its way, or has arrived."""
+    if message.lost_because:
+        return replace(arrow, lost=frozenset(arrow.receivers))
+    if message.delivered_ns is None:  # The rows end first.
+        return replace(arrow, remark="on its way")
+    return replace(arrow, arrived_ns=message.delivered_ns)
+
+
+@cached_per_recording
+def _calls_by_row(recording: Recording) -> dict[int, Call]:
+    return {row.index: call for call in calls_of(recording) for row in call.rows}
+
+
+@cached_per_recording
+def _clients(recording: Recording) -> set[str]:
+    return {row.client for row in recording.operations}

@@ -1,0 +1,84 @@
+"""Puts together the excerpt of a pass, a failed check or a missed threshold. A damaged log raises BadInput."""
+
+from dataclasses import replace
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.reports.sequence.excerpt.examples import ExampleCalls, early_calls
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.followed import (
+    FollowedCalls,
+    calls_named_by_evidence,
+    calls_of_script,
+    required_threads,
+    victim_of,
+)
+from chaosctl.reports.sequence.excerpt.logs import read_logs
+from chaosctl.reports.sequence.excerpt.scope import (
+    MARGIN_NS,
+    is_long_plan,
+    is_scripted,
+    scope_of_failure,
+    scope_of_first_fault,
+    with_earlier_faults,
+)
+
+
+def excerpt_of_first_fault(recording: Recording) -> Excerpt:
+    """Return the excerpt of a run that has no failure to explain."""
+    scope = scope_of_first_fault(recording)
+    script: list[Call] = []
+    early: list[Call] = []
+    if is_scripted(recording):
+        scope = replace(scope, start_ns=0)
+        script = calls_of_script(recording)
+    else:
+        early = early_calls(recording, scope)
+    logs = read_logs(recording, scope, script=script, early=early)
+
+    victim = victim_of(recording, scope, logs)
+    followed = FollowedCalls(recording)
+    followed.add_calls(script)
+    followed.add_threads(required_threads(logs, victim))
+    if not is_scripted(recording):
+        followed.add_calls(ExampleCalls(recording, scope, logs, victim, early).choose())
+        followed.add_rival(logs)
+
+    if not scope.faults:  # There is only normal work to show, so end with the chosen operations.
+        scope = replace(scope, end_ns=max((call.ended_ns for call in followed.calls.values()), default=MARGIN_NS))
+    return Excerpt(scope, logs, followed.calls, followed.threads)
+
+
+def excerpt_of_check(recording: Recording, failed: CheckResult) -> Excerpt:
+    """Return the excerpt that explains a failed check."""
+    scope = with_earlier_faults(recording, scope_of_failure(recording, failed))
+    script: list[Call] = []
+    # A service that only elects a leader has no operations, and so counts as scripted even if its plan is long.
+    if is_scripted(recording) and not is_long_plan(recording):
+        scope = replace(scope, start_ns=0)
+        script = calls_of_script(recording)
+    logs = read_logs(recording, scope, script=script)
+
+    named = calls_named_by_evidence(recording, logs)
+    evidence = replace(scope.evidence, calls=named | scope.evidence.calls)
+    scope = replace(scope, evidence=evidence)
+
+    victim = victim_of(recording, scope, logs)
+    followed = FollowedCalls(recording)
+    followed.add_calls([*evidence.calls.values(), *script])
+    followed.add_threads({*named, *required_threads(logs, victim)})
+    if not is_scripted(recording):
+        followed.add_calls(ExampleCalls(recording, scope, logs, victim).choose())
+    return Excerpt(scope, logs, followed.calls, followed.threads)
+
+
+def excerpt_of_threshold(recording: Recording, missed: CheckResult) -> Excerpt:
+    """Return the excerpt of a missed threshold: one operation that missed it, with its causes and its fault.
+
+    It has no background, because an election that merely happened at the same time would seem to be the cause.
+    """
+    cited = [piece for piece in missed.evidence if piece.operations]
+    scope = scope_of_failure(recording, CheckResult(missed.result, evidence=cited[:1]))
+    calls = scope.evidence.calls
+    return Excerpt(scope, read_logs(recording, scope), calls, threads=set(calls), has_background=False)

@@ -1,0 +1,97 @@
+"""Chooses the operations that an excerpt must follow, because a fault, the evidence or a milestone concerns them.
+
+To follow an operation is to draw its request, its answer and its thread, which is all that it caused (threads.py).
+"""
+
+from collections.abc import Iterable
+
+from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
+from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_index
+from chaosctl.reports.sequence.threads import Emitted, thread_of_command, threads_of
+
+MAX_RIVALS = 2
+"""How many of the operations that race with each other are shown, such as proposals in Paxos."""
+
+
+class FollowedCalls:
+    """The operations chosen so far. Add the most important first, because they get their rows in this order."""
+
+    def __init__(self, recording: Recording) -> None:
+        self._workload = calls_by_index(workload_calls(recording))
+        self.calls: dict[int, Call] = {}
+        self.threads: set[int] = set()
+
+    def add_calls(self, calls: Iterable[Call]) -> None:
+        for call in calls:
+            self.calls[call.invoked.index] = call
+            if not call.invoked.final:  # The messages of a final read do not explain its answer.
+                self.threads.add(call.invoked.index)
+
+    def add_threads(self, threads: set[int]) -> None:
+        """Add these threads, each with its operation if the workload has that."""
+        self.threads |= threads
+        self.calls |= {index: call for index, call in self._workload.items() if index in threads}
+
+    def add_rival(self, logs: ExcerptLogs) -> None:
+        """Add the first operation that a followed one has outrun, if there is one.
+
+        Such an operation began before the winner ended, and one of its messages names the winner's ballot.
+        """
+        for message in logs.messages:
+            if message.thread is None or message.thread not in self._workload:
+                continue
+            outrun = self._workload[message.thread]
+            winners = [self.calls[thread] for thread in threads_of(message.sources) if thread in self.calls]
+            if any(winner != outrun and outrun.invoked.time < winner.ended_ns for winner in winners):
+                self.add_calls([outrun])
+                return
+
+
+def calls_of_script(recording: Recording) -> list[Call]:
+    """Return the calls of a scripted run, but only MAX_RIVALS of the calls that race with each other.
+
+    We prefer the calls that succeeded first, so that the diagram shows the winner and one call that it outran.
+    """
+    kept: list[Call] = []
+    for call in sorted(workload_calls(recording), key=lambda call: (call.outcome != "ok", call.ended_ns)):
+        rivals = [other for other in kept if other.invoked.time <= call.invoked.time < other.ended_ns]
+        if len(rivals) < MAX_RIVALS:
+            kept.append(call)
+    return kept
+
+
+def calls_named_by_evidence(recording: Recording, logs: ExcerptLogs) -> dict[int, Call]:
+    """Return the operations whose commands the cited events name, such as a write that a node has applied."""
+    threads = {thread_of_command(event, logs.messages) for event in logs.cited_actions if isinstance(event, Emitted)}
+    return calls_by_index(call for call in calls_of(recording) if call.invoked.index in threads)
+
+
+def victim_of(recording: Recording, scope: ExcerptScope, logs: ExcerptLogs) -> int | None:
+    """Return the thread of the first operation that a fault targeted, or None.
+
+    In an excerpt without faults, the victim is the first operation that succeeded although it lost a message.
+    """
+    if scope.faults:
+        return next(threads_of(logs.fault_targets), None)
+    successes = {call.invoked.index for call in workload_calls(recording) if call.outcome == "ok"}
+    for message in logs.messages:
+        if message.lost_because == "loss" and message.thread in successes:
+            return message.thread
+    return None
+
+
+def required_threads(logs: ExcerptLogs, victim: int | None) -> set[int]:
+    """Return the first two threads that caused a cited event, the victim, and the threads that reached a milestone."""
+    cited_events = [action for action in logs.cited_actions if isinstance(action, Emitted)]
+    of_evidence = list(dict.fromkeys(threads_of(cited_events)))
+    threads = set(of_evidence[:2])
+
+    milestones = logs.milestone_events
+    if victim is not None:
+        threads.add(victim)
+        # A second operation adds nothing if the victim reaches the same milestone.
+        reached = {event.name for event in logs.events if event.thread == victim}
+        milestones = [event for event in milestones if event.name not in reached]
+    return threads.union(threads_of(milestones))

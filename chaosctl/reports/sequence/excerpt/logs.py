@@ -1,0 +1,119 @@
+"""Reads the logs around the scope of an excerpt, and finds its evidence, milestones and fault targets in them."""
+
+from collections.abc import Sequence
+from functools import cached_property
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.analysis.history.spans import merge_spans
+from chaosctl.faults.node_faults import Operator
+from chaosctl.node.variables import VARIABLES_CHANGED
+from chaosctl.reports.sequence.excerpt.scope import MARGIN_NS, ExcerptScope
+from chaosctl.reports.sequence.threads import Action, Emitted, Entry, TracedMessage
+from chaosctl.reports.sequence.tracing import entries_between
+from chaosctl.reports.sequence.words import MAX_TRIGGER_NS
+from chaosctl.support.units import NS_PER_MS
+
+SHORT_MARGIN_NS = 100 * NS_PER_MS
+"""How long after a milestone or an early operation the logs are read."""
+
+
+class ExcerptLogs:
+    """All that the logs have in and around an excerpt, whether or not the diagram shows it."""
+
+    def __init__(self, info: RunInfo, scope: ExcerptScope, entries: Sequence[Entry]) -> None:
+        self._scope = scope
+        self.entries = entries
+        self.leader_event_names = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
+        self.notable_event_names = self.leader_event_names.union(
+            info.vocabulary.event_captions, info.vocabulary.milestones, [VARIABLES_CHANGED]
+        )
+
+    @cached_property
+    def messages(self) -> list[TracedMessage]:
+        return [entry for entry in self.entries if isinstance(entry, TracedMessage)]
+
+    @cached_property
+    def events(self) -> list[Emitted]:
+        return [entry for entry in self.entries if isinstance(entry, Emitted)]
+
+    @cached_property
+    def notable_events(self) -> list[Emitted]:
+        """The events that a diagram may show even if they are no evidence."""
+        return [event for event in self.events if event.row.event in self.notable_event_names]
+
+    @cached_property
+    def cited_actions(self) -> list[Action]:
+        """The messages and events of the evidence."""
+        messages = [message for message in self.messages if message.row.id in self._scope.evidence.message_ids]
+        return [*messages, *(event for event in self.events if event.row.id in self._scope.evidence.event_ids)]
+
+    @cached_property
+    def milestone_events(self) -> list[Emitted]:
+        ids = set().union(*(milestone.events for milestone in self._scope.milestones))
+        return [event for event in self.events if event.row.id in ids]
+
+    @cached_property
+    def fault_targets(self) -> list[Action]:
+        """The message or event at which each fault struck. A fault that has none is left out.
+
+        This is the first message that the fault picked, or the message or event that triggered the fault. For the
+        command of an operator, it is the event with which a node obeyed.
+        """
+        targets = map(self._target_of, self._scope.faults)
+        return [action for action in targets if action is not None]
+
+    def _target_of(self, fault: FaultPeriod) -> Action | None:
+        if fault.row.fault.match_table():
+            for message in self.messages:
+                if fault.row.occurrence in message.faults:
+                    return message
+
+        def distance_ns(action: Action) -> int:
+            return abs(action.row.time - fault.start_ns)
+
+        actions = [entry for entry in self.entries if isinstance(entry, Action)]
+        near = [action for action in actions if distance_ns(action) <= MAX_TRIGGER_NS]
+        for action in sorted(near, key=distance_ns):
+            if _is_trigger(action, fault) or _obeys_operator(action, fault):
+                return action
+        return None
+
+
+def read_logs(
+    recording: Recording, scope: ExcerptScope, *, script: Sequence[Call] = (), early: Sequence[Call] = ()
+) -> ExcerptLogs:
+    """Return the logs around a scope. Raises BadInput for a damaged log.
+
+    They also cover the calls of a `script`, and the `early` calls, which may lie long before the scope and
+    must be in order of answer.
+    """
+    calls = [*scope.evidence.calls.values(), *script]
+    first_ns = min([scope.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
+    last_ns = max([scope.end_ns + 2 * MARGIN_NS, scope.evidence.last_ns, *(call.ended_ns for call in calls)])
+    spans = [(first_ns, last_ns)]
+    for fault in scope.faults:  # For a fault before `first_ns`, read only the instants of its start and end.
+        spans += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
+    spans += [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in scope.milestones]
+    if early:
+        spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + SHORT_MARGIN_NS))
+    entries: list[Entry] = []
+    for span in merge_spans(spans):
+        entries += entries_between(recording, *span)
+    return ExcerptLogs(recording.info, scope, entries)
+
+
+def _is_trigger(action: Action, fault: FaultPeriod) -> bool:
+    """Return whether an action, which happened close to the start of a fault, is what the fault waited for."""
+    if action.name == "point_reached":
+        return True
+    node = action.sender if isinstance(action, TracedMessage) else action.row.node
+    return node == fault.row.fired_by and action.name == fault.row.trigger
+
+
+def _obeys_operator(action: Action, fault: FaultPeriod) -> bool:
+    """Return whether a node reports on a transaction after it got this command from an operator."""
+    if not isinstance(fault.row.fault, Operator) or not isinstance(action, Emitted):
+        return False
+    return action.row.node in fault.row.targets and action.row.time >= fault.start_ns and "gid" in action.fields

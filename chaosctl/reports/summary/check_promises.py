@@ -1,0 +1,105 @@
+"""Tests a promise that changes the checks, such as "eventual", against a failed run.
+
+The recording must pass the changed checks, and must show only the harm that the promise allows.
+"""
+
+from dataclasses import replace as replace_recording
+from itertools import pairwise
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.leadership import overlaps_of, terms_of
+from chaosctl.analysis.history.phases import FAULTS, MINORITY, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set, vanished_writes
+from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.experiment.promises import election_checks, promised_checks
+from chaosctl.support.units import END_OF_TIME
+
+
+def passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -> bool:
+    """Return whether nothing fails if the recording is judged with one more promise.
+
+    For example, "eventual" replaces the check "linearizable" with "eventual-reads". So "linearizable" must be the only
+    check that has not passed, and "eventual-reads" must pass on the same recording.
+    """
+    info = recording.info
+    promises = (*info.contract.promises, promise)
+    old_checks = _checks_with(info.contract.promises, recording)
+    new_checks = _checks_with(promises, recording)
+    failed = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
+    removed_checks = old_checks - new_checks
+    has_missed_threshold = any(each.result == "fail" for each in verdict.thresholds)
+    if not failed or not failed.issubset(removed_checks) or has_missed_threshold:
+        return False
+    has_undecided_checks = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
+    if has_undecided_checks or not _describes_all_harm(promise, recording):
+        return False
+    contract = replace(info.contract, promises=promises)
+    weaker = replace_recording(recording, info=replace(info, contract=contract))
+    return all(judge_check(name, weaker).result == "pass" for name in new_checks - old_checks)
+
+
+def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
+    of_election = election_checks(promises, has_terms=recording.info.service.has_terms, awaits_takeover=True)
+    of_majority = [] if "no-failover" in promises else ["majority-goes-on"]
+    return {*promised_checks(recording.info.workload, promises), *of_election, *of_majority}
+
+
+def _describes_all_harm(promise: str, recording: Recording) -> bool:
+    """Return whether the run shows only the harm that the promise allows.
+
+    Judging the run again is not enough. A promise that simply removes the failed check would always pass that test.
+    """
+    if promise == "cache":  # Keys that vanish in a crash do not show that they may vanish at any time.
+        return _is_lost_before_crashes(recording)
+    if _has_lost_writes(visibility_of(recording)):
+        return False  # None of the remaining promises allows a loss.
+    if promise == "no-failover":  # A single takeover during a fault shows that the design does fail over.
+        phase_at = Phases.of(recording).phase_at
+        successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
+        return all(phase_at(term.start_ns) != FAULTS for term in successors)
+    if promise == "stale-leader":
+        return _were_stale_leaders_isolated(recording)
+    return True
+
+
+def _is_lost_before_crashes(recording: Recording) -> bool:
+    crash_ns = min((row.time for row in recording.faults if row.is_crash_start), default=END_OF_TIME)
+    return any(read.missed and read.call.ended_ns < crash_ns for read in visibility_of(recording).reads)
+
+
+def _has_lost_writes(visibility: Visibility) -> bool:
+    """Return whether any write is lost, even if a later write has hidden the loss.
+
+    For example, n1 returns 7, then the older value 6, and no read returns 7 again. If a client then writes 8, the final
+    reads look right. Both reads must come from the same node, because another node may simply never have got the 7.
+    """
+    if visibility.lost:
+        return True
+    if visibility.is_guess:  # The reads do not tell which writes they include, so we cannot follow a single write.
+        return False
+    shown = {(read.call.node, read.key, value) for read in visibility.reads for value in hashable_set(read.values)}
+    for write, reads in vanished_writes(visibility.reads).items():
+        if any((read.call.node, write.key, write.value) in shown for read in reads):
+            return True
+    return False
+
+
+def _were_stale_leaders_isolated(recording: Recording) -> bool:
+    """Return whether the old leader was on a minority side whenever two nodes claimed to lead for long.
+
+    An old leader that still reaches a majority could have learned that it was replaced, so no promise excuses it.
+    """
+    side_at = Phases.of(recording).side_at
+    shortest_ns = recording.info.timing.recovery_timeout_ns / 2  # No shorter overlap fails "leader-steps-down".
+    for start_ns, end_ns, leaders in overlaps_of(recording):
+        if end_ns - start_ns < shortest_ns:
+            continue
+        old_leader = leaders[0]
+        middle_ns = (start_ns + end_ns) // 2
+        if side_at(old_leader, middle_ns) != MINORITY:
+            return False
+    return True

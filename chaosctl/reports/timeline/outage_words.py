@@ -1,0 +1,119 @@
+"""The outages of a run in words, such as "0.12 s for the majority, 1.00 s for the clients of n2".
+
+The downtime of the system leaves out two things, which therefore get rows of their own (see `metrics/outages.py`):
+
+- Clients that a partition has *cut off* from the side that goes on, such as the clients of n2 above.
+- The time for which chaosctl's own plan has *held* a majority of the nodes down.
+
+outages.py chooses the outages. The `f` of one names a kind of operation, such as "write", if only that went unserved.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import merge_spans, overlapping_spans
+from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.downtime import downtime_of
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
+from chaosctl.analysis.metrics.outages import outages_of, parts_within
+from chaosctl.faults.wording import name_nodes
+from chaosctl.reports.timeline.outages import (
+    counted_outages,
+    cut_off_outages,
+    fault_behind_downtime,
+    longest_outage,
+    outages_of_some_clients,
+)
+from chaosctl.reports.wording.formatting import format_measured
+from chaosctl.support.units import NS_PER_S
+
+
+def longest_outage_phrase(recording: Recording) -> str:
+    """Return whom the longest outage hit and after which fault, unless that is obvious."""
+    words = []
+    longest = longest_outage(recording)
+    if longest and longest.f:
+        words.append(f'for "{longest.f}" operations')
+    elif _leaves_out_cut_off_clients(recording, longest):
+        phases = demand_of(recording).phases
+        has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
+        words.append("for the majority" if has_majority else "for the side that went on")
+    fault = fault_behind_downtime(recording)
+    if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.setup.is_stepwise):
+        words.append(f"after {fault.row.name}")
+    return " ".join(words)
+
+
+def _leaves_out_cut_off_clients(recording: Recording, longest: OutageEstimate | None) -> bool:
+    """Return whether the system's downtime leaves out clients that were cut off during its `longest` outage.
+
+    If the system had no outage, clients that were cut off at any time count.
+    """
+    cut_off = merge_spans(outage.span for outage in cut_off_outages(recording))
+    return bool(overlapping_spans(cut_off, longest.span) if longest else cut_off)
+
+
+class OutageRow(NamedTuple):
+    """A further row below the downtime."""
+
+    value: str
+    remark: str = ""
+
+
+def further_outages(recording: Recording) -> Iterator[OutageRow]:
+    """Yield the outages that the length of the longest outage does not show.
+
+    These are the sum of all outages, the worst outage of only some clients, the worst period in which only some
+    operations were served, and the time for which chaosctl itself held the system down.
+    """
+    outages = outages_of(recording)
+    counted = counted_outages(recording)
+    longest_s = max((outage.seconds for outage in counted), default=0)
+    if len(counted) > 1:
+        yield OutageRow(f"{sum(outage.seconds for outage in counted):.2f} s in all", f"{len(counted)} outages")
+
+    # An outage of only some clients gets a row if it is longer than the system's, or if clients were cut off.
+    if of_some_clients := outages_of_some_clients(recording):
+        outage, homes = max(of_some_clients, key=lambda listed: listed.outage.seconds)
+        if outage.seconds > longest_s or cut_off_outages(recording):
+            yield OutageRow(f"{outage_text(recording, [outage])} for the {clients_text(recording, outage.f, homes)}")
+
+    # A partial outage gets a row if its length times its share of unserved operations exceeds the longest outage.
+    if periods := degraded_periods(recording):
+        period = max(periods, key=lambda each: len(each.unserved))
+        length_s = (period.end_ns - period.start_ns) / NS_PER_S
+        if length_s * len(period.unserved) / period.due_count > longest_s:
+            yield OutageRow(f"but only {share_text(recording, period)} served for {length_s:.2f} s")
+
+    if held := notable_outages(parts_within(outages.of_system, outages.held_spans)):
+        yield OutageRow(
+            f"{sum(outage.seconds for outage in held):.2f} s left out", "chaosctl itself held the system down"
+        )
+
+
+def outage_text(recording: Recording, outages: Sequence[OutageEstimate]) -> str:
+    """Return the length of the longest of these outages, or "" if none is notable."""
+    return format_measured(downtime_of(outages, demand_of(recording).phases), "s") if notable_outages(outages) else ""
+
+
+def clients_text(recording: Recording, f: str, homes: Collection[str]) -> str:
+    """Return "clients", "clients of n2" or '"write" operations at n2'."""
+    if f:
+        return f'"{f}" operations' + _place(recording, "at", homes)
+    return "clients" + _place(recording, "of", homes)
+
+
+def share_text(recording: Recording, period: DegradedPeriod) -> str:
+    """Return "40 % of operations", with their kind and their side if the period has those."""
+    kind = f'"{period.f}" ' if period.f else ""
+    percent = 100 * (period.due_count - len(period.unserved)) // period.due_count
+    homes = period.side.homes if period.side else ()
+    return f"{percent} % of {kind}operations{_place(recording, 'at', homes)}"
+
+
+def _place(recording: Recording, preposition: str, homes: Collection[str]) -> str:
+    with_clients = outages_of(recording).homes.intersection(homes)
+    names = [home for home in (*recording.info.nodes, *recording.info.regions) if home in with_clients]
+    return f" {preposition} {name_nodes(names)}" if names else ""

@@ -1,0 +1,65 @@
+"""Finds what the user has edited in an experiment since its baseline, and whether the two can still be compared.
+
+The code, `[system]` and `[expect]` may have changed. All other keys are the *conditions* of the runs, such as faults,
+network and workload. Under other conditions the numbers say nothing about the system, so the result is unknown.
+"""
+
+from collections.abc import Iterator
+from itertools import zip_longest
+from typing import Any
+
+from chaosctl.analysis.history.files.search_documents import BaselineEdit
+from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.toml.positions import KeyPath, path_text
+from chaosctl.experiment.values import TomlTable, duration_text, toml_text
+from chaosctl.runner.plan import Plan
+
+IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
+"""Keys of an experiment that do not affect a baseline's runs."""
+
+COMPARABLE_KEYS = ("system", "expect")
+"""The tables that the user may edit, and still compare the result with the baseline."""
+
+LOAD_KEYS = (("workload", "kind"), ("workload", "rate"))
+"""The keys that change the conditions even if only their default has changed, because clients send other operations."""
+
+
+def edits_between(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
+    """Yield each key whose value has changed since the baseline, and say whether the runs can still be compared."""
+    edited = {path for path, _, _ in _changed_values(as_written(before.experiment), as_written(now.experiment))}
+    for path, old, new in _changed_values(_with_defaults(before), _with_defaults(now)):
+        table = path[0]
+        is_name_of_fault = table == "faults" and path[2:] == ("name",)
+        if table in IGNORED_KEYS or is_name_of_fault:
+            continue
+        # A new default is a consequence of the new system: longer timeouts bring a longer grace period.
+        is_new_default = path not in edited
+        yield BaselineEdit(
+            key=f"the default of {path_text(path)}" if is_new_default else path_text(path),
+            before="" if old is None else toml_text(old),
+            now="" if new is None else toml_text(new),
+            is_comparable=table in COMPARABLE_KEYS or (is_new_default and path not in LOAD_KEYS),
+        )
+
+
+def _with_defaults(plan: Plan) -> TomlTable:
+    """Return the experiment as TOML data, with its nodes and the defaults that depend on its system."""
+    clients = plan.experiment.workload.client_count(len(plan.subject.serving_nodes))
+    data = as_written(plan.experiment)
+    data["system"]["nodes"] = plan.experiment.system.nodes
+    data.setdefault("workload", {}).update(kind=plan.subject.workload_kind, clients=clients, rate=plan.experiment.rate)
+    return data | {"grace": duration_text(round(plan.grace_s, 9))}
+
+
+def _changed_values(before: Any, now: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Any, Any]]:
+    """Yield the path and both values of each key that differs between two TOML values. None is a missing key."""
+    if isinstance(before, dict | None) and isinstance(now, dict | None):
+        old, new = before or {}, now or {}
+        for key in dict.fromkeys([*old, *new]):
+            yield from _changed_values(old.get(key), new.get(key), (*path, key))
+    # An empty list and a missing key differ in no entry, so the last branch compares them as a whole.
+    elif isinstance(before, list | None) and isinstance(now, list | None) and (before or now):
+        for number, (old, new) in enumerate(zip_longest(before or [], now or [])):
+            yield from _changed_values(old, new, (*path, number))
+    elif before != now:
+        yield path, before, now

@@ -1,0 +1,181 @@
+"""The result of a sweep or an exploration as JSON, from which its reports are made."""
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, get_args
+
+from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE, SCHEMA_VERSION
+from chaosctl.analysis.history.files.measurements import MetricKey
+from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
+from chaosctl.analysis.metrics import load, position_in_reports
+from chaosctl.experiment.system_text import system_with_options
+from chaosctl.node.pattern import Tolerated
+from chaosctl.runner.subjects import subject_of
+from chaosctl.search.schedules import describe_schedule
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, RunKind, SeedResult
+from chaosctl.search.sweep import Sweep
+from chaosctl.support.errors import ExitCode
+
+QUANTILES = {"min": 0.0, "p5": 0.05, "median": 0.5, "p95": 0.95, "max": 1.0}
+"""The quantiles that the document gives for each metric."""
+
+
+def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocument:
+    """Return the document that `sweep` and `explore` print as JSON. `failure_folders` comes from `keep_failures`."""
+    state.experiment.code.activate()  # Load the user's Python files: they define the units of the user's own metrics.
+    code = state.exit_code
+
+    runs_by_kind = Counter[str]()
+    faults_by_kind = Counter[str]()
+    untried_single_faults = state.single_fault_count
+    for result in state.results:
+        faults_by_kind.update(result.faults)
+        if state.options.is_exploration:
+            runs_by_kind[_kind_text(result)] += 1
+        if result.kind is RunKind.SINGLE_FAULT:
+            untried_single_faults -= 1
+
+    seeds_per_s = simulated_s_per_s = None
+    if state.wall_s:
+        seeds_per_s = (len(state.results) - state.resumed_count) / state.wall_s
+        simulated_s_per_s = state.simulated_s / state.wall_s
+
+    return {
+        "schema": SCHEMA_VERSION,
+        "experiment": state.experiment.name,
+        "system": _system_text(state),
+        "runtime": subject_of(state.experiment).default_runtime,
+        "expected": state.experiment.expect.verdict,
+        "as_expected": code == ExitCode.PASSED,
+        "exit_code": int(code),
+        "is_interrupted": state.is_interrupted,
+        "first_seed": state.options.first_seed,
+        "swarm": state.options.is_exploration,
+        "choices": state.experiment.swarm | {key: list(values) for key, values in state.offers.items()},
+        "seeds": len(state.results) + len(state.worker_crashes),
+        "runs": dict(runs_by_kind),
+        "untried_single_faults": untried_single_faults,
+        "notes": state.notes,
+        "earlier": state.resumed_count,
+        "passed": len(state.with_verdict("pass")),
+        "failed": len(state.with_verdict("fail")),
+        "rate_below": state.rate_bound(),
+        "rate_between": state.rate_interval(),
+        "unknown_reasons": state.unknown_reasons(),
+        "groups": [_failure_group(name, group, failure_folders) for name, group in state.failure_groups().items()],
+        "unknown": _groups_by_cause(state.with_verdict("unknown")),
+        "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
+        "died": {str(seed): why for seed, why in sorted(state.worker_crashes.items())},
+        "faults": dict(faults_by_kind.most_common()),
+        "leader_changes": sum(result.leader_changes for result in state.results),
+        "never_occurred": state.never_occurred(),
+        "not_tolerated": _not_tolerated(state),
+        "ordered_links": bool(state.experiment.network.ordered) and not _is_chosen("network.ordered", state),
+        "metrics": {} if state.options.is_exploration else _metric_quantiles(state.results),
+        "is_closed_loop": state.experiment.is_closed_loop,
+        "client_kind": state.experiment.client_kind,
+        "highlight": [*(one.metric for one in state.experiment.expect.thresholds), *state.experiment.shown_metrics],
+        "wall_s": state.wall_s,
+        "seeds_per_s": seeds_per_s,
+        "simulated_s_per_s": simulated_s_per_s,
+    }
+
+
+def _system_text(state: Sweep) -> str:
+    """Name the system, without its number of nodes if the seeds choose that."""
+    system = state.experiment.system
+    if _is_chosen("system.nodes", state):
+        return system_with_options(system.subject, system.broken_variant, system.shown_options())
+    return system.text()
+
+
+def _is_chosen(key: str, state: Sweep) -> bool:
+    """Return whether each seed chooses its own value of this key."""
+    return state.options.is_exploration and key in (*state.experiment.swarm, *state.offers)
+
+
+def _not_tolerated(state: Sweep) -> list[str]:
+    subject = subject_of(state.experiment)
+    if not state.options.is_exploration or subject.default_runtime != "simulation":
+        return []  # Only a simulated swarm chooses its faults by what the pattern claims to tolerate.
+    return [name for name in get_args(Tolerated) if name not in subject.tolerates]
+
+
+def _kind_text(result: SeedResult) -> str:
+    match result.kind:
+        case RunKind.NO_FAULT:
+            return "no fault"
+        case RunKind.SINGLE_FAULT:
+            return "a single fault"
+        case RunKind.SEED:
+            return result.chosen_faults or "random faults"
+
+
+def _failure_group(violates: str, group: list[SeedResult], folders: Mapping[str, Path]) -> FailureGroup:
+    failures: FailureGroup = {**_seed_group(group), "violates": violates, "details": group[0].details, "file": ""}
+    if folder := folders.get(violates):
+        name = REPRODUCTION_FILE if (folder / REPRODUCTION_FILE).exists() else EXPERIMENT_FILE
+        failures["run"] = str(folder)
+        failures["file"] = str(folder / name)
+    return failures
+
+
+def _seed_group(group: list[SeedResult]) -> SeedGroup:
+    first = group[0]
+    seeds = [result.seed for result in group]
+    fault = "" if first.schedule is None else describe_schedule(first.schedule)
+    return {"count": len(group), "why": first.why, "seeds": seeds, "fault": fault, "run": first.folder}
+
+
+def _groups_by_cause(results: list[SeedResult]) -> list[SeedGroup]:
+    """Group results by cause, the largest group first. Suspected bugs stay apart, so that no other seed hides them."""
+    grouped: dict[tuple[str, bool], list[SeedResult]] = {}
+    for result in results:
+        grouped.setdefault((result.cause, result.is_suspected), []).append(result)
+    return sorted(map(_seed_group, grouped.values()), key=lambda group: -group["count"])
+
+
+def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
+    """Return the unit and quantiles of each value over the seeds, in the order in which reports list metrics."""
+    keys = dict.fromkeys(name for result in results for name in result.metrics)
+    metric_of = {name: MetricKey.parse(name).metric for name in keys}
+    names = sorted(metric_of, key=lambda name: position_in_reports(metric_of[name]))
+    return {name: {"unit": load(metric_of[name]).unit, **_distribution(name, results)} for name in names}
+
+
+def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
+    """Return the quantiles of one metric over the seeds.
+
+    Some seeds may have only a lower bound, and `at_least` then lists the quantiles whose true value may be higher. If
+    seeds have upper bounds, `upper_bounds` gives the quantiles of these bounds.
+    """
+    values, highest_possible, upper_bounds = [], [], []
+    for result in results:
+        if name not in result.metrics:
+            continue
+        value = result.metrics[name]
+        values.append(value)
+        highest_possible.append(math.inf if name in result.lower_bounds else value)
+        if name in result.upper_bounds:
+            upper_bounds.append(result.upper_bounds[name])
+
+    measured, at_most = _quantiles(values), _quantiles(highest_possible)
+    distribution: dict[str, Any] = {"seeds": len(values), **measured}
+    lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
+    if lower_bounds:
+        distribution["at_least"] = lower_bounds
+    if upper_bounds:
+        distribution["upper_bounds"] = _quantiles(upper_bounds)
+    return distribution
+
+
+def _quantiles(values: Iterable[float]) -> dict[str, float]:
+    """Return the quantiles by nearest rank, so that each is the value of an actual seed."""
+    ordered = sorted(values)
+    quantiles = {}
+    for name, share in QUANTILES.items():
+        rank = math.ceil(share * len(ordered) - 1e-9)  # A rounding error must not push a whole rank up.
+        quantiles[name] = ordered[max(0, rank - 1)]
+    return quantiles

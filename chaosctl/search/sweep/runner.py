@@ -1,0 +1,162 @@
+"""Gives the seeds of a sweep to workers, and collects their results.
+
+Simulations write no files, so the few runs that are worth a report are repeated into a folder afterwards.
+"""
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
+from itertools import takewhile
+from pathlib import Path
+
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.subjects import subject_of
+from chaosctl.search.pool.local import JobRunner
+from chaosctl.search.schedules import describe_schedule
+from chaosctl.search.seed_job import RunKind, SeedJob, SeedResult, record_seed
+from chaosctl.search.swarm import fixed_keys_of, offers_of
+from chaosctl.search.sweep import Sweep, SweepOptions
+from chaosctl.search.sweep.log import SeedsLog
+
+TURN_S = 5.0
+"""The length of a turn. In `explore`, the workers alternate between a turn of single faults and a turn of seeds."""
+
+MIN_TURNS = 4
+"""A short time limit shortens the turns, so that this many fit."""
+
+
+def sweep(
+    experiment: Experiment,
+    options: SweepOptions,
+    workers: JobRunner[SeedJob, SeedResult],
+    results_folder: Path,
+    progress: Callable[[Sweep], None],
+) -> Sweep:
+    """Run the seeds, except for simulations whose results the log below `results_folder` already has.
+
+    Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
+    """
+    state = Sweep(experiment, options)
+    with state.until_interrupted():
+        SweepRunner(state, workers, results_folder, progress).run_seeds(options.seconds)
+    return state
+
+
+class SweepRunner:
+    """Gives jobs to the workers and adds their results to `state`. Simulations in the log are not run again."""
+
+    def __init__(
+        self,
+        state: Sweep,
+        workers: JobRunner[SeedJob, SeedResult],
+        results_folder: Path,
+        progress: Callable[[Sweep], None],
+    ) -> None:
+        self.state = state
+        self._workers = workers
+        self._progress = progress
+        self._log = SeedsLog(results_folder, state.experiment, state.options)
+        # The log's digest does not cover a real system. The user may have changed the program since its seeds passed.
+        is_simulated = subject_of(state.experiment).default_runtime == "simulation"
+        self._logged = self._log.earlier_results if is_simulated else []
+        state.offers = offers_of(state.experiment) if state.options.is_exploration else {}
+        self._started = time.perf_counter()
+
+    def run_seeds(self, seconds: float | None, schedules: Sequence[SeedJob] = ()) -> None:
+        """Run the seeds of the sweep, in turns with the jobs that have a schedule."""
+        options = self.state.options
+        resumed = [result for result in self._logged if result.kind is RunKind.SEED and options.includes(result.seed)]
+        turn_s = TURN_S if seconds is None else min(TURN_S, seconds / MIN_TURNS)
+        jobs = _in_turns(turn_s, iter(schedules), seed_jobs(self.state.experiment, options))
+        self._run([*self._logged_results_of(schedules), *resumed], jobs, seconds)
+
+    def run_schedules(self, jobs: Sequence[SeedJob], seconds: float | None) -> None:
+        self._run(self._logged_results_of(jobs), jobs, seconds)
+
+    def _logged_results_of(self, jobs: Sequence[SeedJob]) -> list[SeedResult]:
+        schedules = {job.schedule for job in jobs}
+        return [result for result in self._logged if result.schedule in schedules]
+
+    def _run(self, resumed: list[SeedResult], jobs: Iterable[SeedJob], seconds: float | None) -> None:
+        """Add the `resumed` results from the log to `state`, and run the jobs that are not among them."""
+        state = self.state
+        state.results += resumed
+        state.resumed_count += len(resumed)
+        # The sweep may be over already, because of a resumed result or an earlier call: `explore` first makes its run
+        # without faults, and does not go on if that run has crashed its worker.
+        if state.worker_crashes or any(map(state.ends_at, state.results)):
+            return
+
+        deadline = time.perf_counter() + (math.inf if seconds is None else seconds)
+        finished = {(result.seed, result.schedule) for result in resumed}
+        new_jobs = (job for job in jobs if (job.seed, job.schedule) not in finished)
+        jobs_in_time = takewhile(lambda _: time.perf_counter() < deadline, new_jobs)
+        with closing(self._workers.run(jobs_in_time, seconds)) as finished_jobs:
+            for job, result in finished_jobs:
+                state.wall_s = time.perf_counter() - self._started
+                state.add(job.seed, result)  # Before logging, so that Ctrl-C cannot hide a logged result.
+                if isinstance(result, SeedResult):
+                    self._log.append(result)
+                elif job.schedule is not None:  # The seed alone would not say which run it was.
+                    state.worker_crashes[job.seed] = f"{describe_schedule(job.schedule)}: {result.reason}"
+                self._progress(state)
+                if state.ends_at(result):
+                    break
+
+
+def seed_jobs(experiment: Experiment, options: SweepOptions) -> Iterator[SeedJob]:
+    experiment_toml = dump(experiment)
+    fixed_keys = fixed_keys_of(experiment)
+    return (SeedJob(experiment_toml, seed, options.is_exploration, fixed_keys) for seed in options.seeds())
+
+
+def _in_turns(turn_s: float, *sources: Iterator[SeedJob]) -> Iterator[SeedJob]:
+    """Yield jobs from one source for `turn_s` seconds, then from the next, and so on until all are exhausted.
+
+    A worker asks for a job whenever it is free, so this divides the workers' time among the sources.
+    """
+    waiting = deque(sources)
+    while waiting:
+        source = waiting.popleft()
+        turn_end = time.perf_counter() + turn_s
+        for job in source:
+            yield job
+            if time.perf_counter() >= turn_end:
+                waiting.append(source)
+                break
+
+
+# The runs that are worth a report.
+
+
+def keep_failures(state: Sweep, results_folder: Path) -> dict[str, Path]:
+    """Return a run folder for the first seed of each failure group. Simulations are repeated to write one."""
+    return {
+        name: _find_or_record_run(state, group[0], results_folder) for name, group in state.failure_groups().items()
+    }
+
+
+def keep_worst(state: Sweep, results_folder: Path) -> Path | None:
+    """Return the folder of the run with the worst verdict, and among those the lowest availability.
+
+    A simulation is repeated into a folder below `results_folder`, unless the user has interrupted the sweep.
+    """
+    candidates = state.with_verdict("fail") or state.with_verdict("unknown") or state.with_verdict("pass")
+    if not candidates or state.is_interrupted:
+        return None
+    worst = min(candidates, key=lambda result: (result.metrics.get("availability/all", 1.0), result.seed))
+    return _find_or_record_run(state, worst, results_folder)
+
+
+def _find_or_record_run(state: Sweep, result: SeedResult, results_folder: Path) -> Path:
+    """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results_folder`."""
+    if result.folder:
+        return Path(result.folder)
+    is_drawn = state.options.is_exploration and result.kind is RunKind.SEED
+    job = SeedJob(dump(state.experiment), result.seed, is_drawn, fixed_keys_of(state.experiment), result.schedule)
+    folder = record_seed(job, results_folder).folder
+    assert folder is not None, "a recorded run has a folder"
+    return folder

@@ -1,0 +1,75 @@
+"""What a trial does to one node, and how that becomes the faults of a stepwise experiment.
+
+This chain crashes n1, and crashes it again when its recovery has truncated the log:
+
+    CrashChain("n1", crashes=(ANY_MOMENT, PlannedCrash("recovery.truncate log:post")))
+
+`deployment/point_step.py` runs such faults.
+"""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from chaosctl.experiment.fault_table import POWER_CUT, When
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.node_faults import Crash, Operator
+from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, GAP_S, rounded
+
+DOWN_S = 0.05
+"""How long a crashed node stays down. This is so short that the node is back before the others notice."""
+
+
+class PlannedCrash(NamedTuple):
+    """A crash at the `nth` pass of a point. Without a point, it comes at once."""
+
+    point: str = ""
+    nth: int = 1
+    sole_copy: bool = False
+    is_clean_stop: bool = False
+
+
+ANY_MOMENT = PlannedCrash()
+CLEAN_STOP = PlannedCrash(is_clean_stop=True)
+
+
+class CrashChain(NamedTuple):
+    """Perhaps an administrator's action at the target, and then any number of crashes."""
+
+    target: str
+    action: str = ""
+    crashes: tuple[PlannedCrash, ...] = ()
+    is_power_cut: bool = False
+    """Whether its crashes are power cuts, and not kills."""
+
+    @property
+    def last_point(self) -> str:
+        return self.crashes[-1].point
+
+    def followed_by(self, crash: PlannedCrash, *, is_power_cut: bool = False) -> "CrashChain":
+        return self._replace(crashes=(*self.crashes, crash), is_power_cut=self.is_power_cut or is_power_cut)
+
+    def faults(self, number: int) -> list[Fault]:
+        """Return the faults of this chain. `number` is its position in its run, counted from 1."""
+        at_s = FIRST_FAULT_AT_S + (number - 1) * (GAP_S + DOWN_S)
+        shared = {"target": self.target, "at": rounded(at_s), "adaptive": True}
+        faults: list[Fault] = [Operator(name=f"action-{number}", command=self.action)] if self.action else []
+        for position, crash in enumerate(self.crashes, 1):
+            label = str(number) if position == len(self.crashes) else f"{position}-before-{number}"
+            faults.append(self._fault_of(crash, label))
+        return [fault.model_copy(update=shared) for fault in faults]
+
+    def _fault_of(self, crash: PlannedCrash, label: str) -> Crash:
+        keys: dict[str, object] = {"restart_after": rounded(DOWN_S)}
+        if crash.is_clean_stop:
+            return Crash(name=f"stop-{label}", signal="TERM").model_copy(update=keys)
+        if crash.point:
+            keys["when"] = When(point=crash.point, nth=crash.nth)
+        if crash.sole_copy:
+            keys["sole_copy"] = True
+        if self.is_power_cut:
+            return Crash(name=f"power-cut-{label}", disk=POWER_CUT).model_copy(update=keys)
+        return Crash(name=f"crash-{label}").model_copy(update=keys)
+
+
+def faults_of(chains: Iterable[CrashChain]) -> list[Fault]:
+    return [fault for number, chain in enumerate(chains, 1) for fault in chain.faults(number)]

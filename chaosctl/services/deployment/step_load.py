@@ -1,0 +1,175 @@
+"""What clients send around the faults of a stepwise run, besides their steady load.
+
+A steady load rarely has a write under way at the moment of a crash, or two operations in conflict. So each step adds
+such operations as *probes*, which the metrics ignore.
+"""
+
+from collections.abc import Sequence
+from itertools import cycle
+from random import Random
+
+from chaosctl.analysis.verdict.steady_state import STEADY_WINDOW_NS
+from chaosctl.faults.node_faults import Pause
+from chaosctl.faults.plan import PlannedFault
+from chaosctl.runner.prober import PARALLEL_PROBES
+from chaosctl.runner.recording.clock import POLL_NS
+from chaosctl.runner.subjects.deployment import Parts
+from chaosctl.runner.workloads.workload import Invocation
+from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
+
+RACE_SHARE = 0.5
+"""Races take this share of the time between two faults."""
+
+MAX_WARM_UP_NS = 5 * NS_PER_S
+"""A system that has just started may still fail operations. The first fault waits at most this long for that to end."""
+
+HOLD_NS = 200 * NS_PER_MS
+"""How long before a fault the hold begins."""
+
+SETTLE_NS = 200 * NS_PER_MS
+"""How long the nodes get to sync and to replicate what one of them has done."""
+
+FIRST_REQUESTS_NS = 200 * NS_PER_MS
+"""For how long a paused node still gets its share of the load."""
+
+
+class StepLoad:
+    """Steers the clients."""
+
+    def __init__(self, parts: Parts[ServiceExperiment], random: Random) -> None:
+        self._experiment = parts.experiment
+        self._workload = parts.workload
+        self._clients = parts.clients
+        self._members = parts.members
+        self._clock = parts.clock
+        self._random = random
+
+    async def race_then_wait(self, length_ns: int) -> None:
+        """Spend the time between two faults: first send conflicting operations again and again, then wait.
+
+        Some races go to one node, and others to all nodes. A mutex inside a process protects only against the first
+        kind.
+        """
+        workload = self._workload
+        random = self._random
+        start_ns = self._clock.now_ns()
+        while self._clock.now_ns() < start_ns + RACE_SHARE * length_ns:
+            node_count = random.choice((1, len(workload.nodes)))
+            nodes = random.sample(workload.nodes, node_count)
+            self._send_probes(workload.race(PARALLEL_PROBES, random), nodes)
+            await self._clients.finish_probes(POLL_NS)
+        await self._clock.sleep_until(start_ns + length_ns)
+
+    async def warm_up(self) -> None:
+        """Delay the first fault until a window of `STEADY_WINDOW_NS` has passed without a new failure.
+
+        The verdict requires a steady system before the first fault, so a slow start would otherwise prevent a pass.
+        """
+        tally = self._clients.tally
+        deadline_ns = self._clock.now_ns() + MAX_WARM_UP_NS
+        earlier_failures = 0
+        while self._clock.now_ns() < deadline_ns:
+            failures = sum(tally.outcomes.values()) - tally.answered
+            if failures <= earlier_failures:
+                return
+            earlier_failures = failures
+            await self._clock.sleep(STEADY_WINDOW_NS)
+
+    async def begin_hold(self) -> None:
+        """Keep back operations such as dequeue and release, until the recovery ends the hold."""
+        if self._workload.held_back:
+            self._workload.is_holding = True
+            await self._clients.finish_earlier_operations()
+            await self._clients.finish_probes(HOLD_NS)
+
+    async def write_just_before_crash(self) -> None:
+        """Send some writes, and return as soon as half of them have ended.
+
+        The crash then comes just after some writes were acknowledged, and in the middle of the others. The writes
+        may go on to any node, because the quick refusals of a standby would otherwise be the half that has ended.
+        """
+        self._send_last_writes()
+        await self._clock.wait_while(lambda: self._clients.pending_probes > PARALLEL_PROBES // 2, poll_ns=POLL_NS // 10)
+
+    async def spare_paused_nodes(self, pause: Pause) -> None:
+        """Send paused nodes hardly any load, until the last client timeout before they resume.
+
+        An old leader that resumes serves only until it hears of the new leader. With a long backlog, it would spend
+        that moment on requests that have timed out long ago, and whose wrong answers nobody sees.
+        """
+        paused = [node for node in self._workload.nodes if self._members.by_name[node].is_paused]
+        resume_ns = self._clock.now_ns() + to_ns(pause.paused_s)
+        # Let a few requests through first, to test requests that take effect after their client has timed out.
+        await self._clock.sleep(min(FIRST_REQUESTS_NS, to_ns(pause.paused_s)))
+        self._clients.shed_filter = lambda operation, node: (operation.node or node) in paused
+        await self._clock.sleep_until(resume_ns - to_ns(self._experiment.workload.timeout))
+        self._clients.shed_filter = None
+
+    async def send_during_fault(self, planned: PlannedFault) -> None:
+        """Send the extra requests that a fault needs, such as a burst of resets, for as long as it is active."""
+        round_count = planned.fault.extra_requests() * len(self._workload.nodes) // PARALLEL_PROBES
+        if self._experiment.has_scenario:  # Its iterations start rarely, so a short fault could fall between two.
+            round_count = max(round_count, 1)
+        for _ in range(round_count):
+            if planned.active_count:
+                self._send_probes(self._workload.last_writes(PARALLEL_PROBES, self._random), self._workload.nodes)
+                await self._clients.finish_probes()
+
+    async def write_during_action(self, planned: PlannedFault) -> None:
+        """Send writes while an action lasts, and keep some of each round from being overwritten.
+
+        An action may take a millisecond or a minute, so the first round comes at once, and the pauses double.
+        """
+        pause_ns = POLL_NS
+        while planned.active_count:
+            self._send_last_writes()
+            self._workload.set_data_aside()
+            await self._clock.wait_while(lambda: self._clients.pending_probes > 0 and bool(planned.active_count))
+            await self._clock.wait_while(lambda: bool(planned.active_count), timeout_ns=pause_ns)
+            pause_ns *= 2
+
+    async def pause(self) -> None:
+        """Let no further operations fall due, and wait until the system has done the earlier ones."""
+        self._clients.open_loop.is_paused = True
+        await self._clients.finish_earlier_operations()
+        await self._clock.sleep(SETTLE_NS)
+
+    def resume(self) -> None:
+        self._clients.open_loop.is_paused = False
+
+    async def write_then_read(self, length_ns: int) -> None:
+        """After `pause`, write for up to half of this time. Then resume the load, and read for the other half."""
+        writes = self._send_last_writes()
+        await self._clock.wait_while(lambda: self._clients.pending_probes > 0, timeout_ns=length_ns // 2)
+        for write, node in writes:
+            for read in self._workload.reads_of(write):
+                self._clients.send_probe(read, node, to_any_node=True)
+        # Protect every key that was written, because a broken system may have acknowledged only one of the writes.
+        self._workload.set_data_aside([write for write, _node in writes])
+        self.resume()  # In a workload without keys, the load does the reading.
+        await self._clock.sleep(length_ns // 2)
+
+    async def read_from_survivors(self) -> None:
+        """Read the last writes back now, because the end of a delay delivers what a dead process had sent."""
+        # Skip a workload without reads. For a lock, `read_back` returns releases, which must wait for the recovery.
+        if not self._workload.idempotent:
+            return
+        for read in self._workload.read_back():
+            if read.node is None or self._members.by_name[read.node].is_live:
+                self._clients.send_probe(read, self._workload.nodes[0], to_any_node=True)
+        await self._clients.finish_probes()
+
+    def _send_last_writes(self) -> list[tuple[Invocation, str]]:
+        """Send some writes, and return each with its node."""
+        writes = self._workload.last_writes(PARALLEL_PROBES, self._random)
+        return self._send_probes(writes, self._workload.nodes, to_any_node=True)
+
+    def _send_probes(
+        self, operations: Sequence[Invocation], nodes: Sequence[str], *, to_any_node: bool = False
+    ) -> list[tuple[Invocation, str]]:
+        """Send the operations to the nodes in turn, and return each with its node."""
+        probes = list(zip(operations, cycle(nodes)))
+        for operation, node in probes:
+            self._clients.send_probe(operation, node, to_any_node=to_any_node)
+        return probes

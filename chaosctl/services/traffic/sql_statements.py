@@ -1,0 +1,180 @@
+"""Describes one SQL statement: its label, such as `INSERT orders`, and the tables that it reads and writes.
+
+`tokens` are the names, keywords, brackets and commas of the statement as written, and `words` are the same in upper
+case. If in doubt, a statement counts as one that may write.
+"""
+
+import re
+from itertools import chain, pairwise
+from typing import NamedTuple
+
+from chaosctl.services.traffic.labels import BRANCH_ENDS, BRANCH_PREPARES, MAX_NAME_LENGTH, LabelList
+from chaosctl.services.traffic.sql_tables import (
+    RESERVED_WORDS,
+    first_source_indexes,
+    function_indexes,
+    read_table_indexes,
+)
+
+# ruff: noqa: SIM905 - a list of words would take a line for each.
+
+_VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
+
+# These verbs write, and their label also has the table, procedure or channel.
+_ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
+_WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
+
+# For the next two groups, the label is only the verb. The third group has no label.
+_OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD".split())
+_NON_WRITING_VERBS = frozenset(
+    "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
+)
+_UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
+
+# The labels of two-phase commit, by the first two words. `TransactionTracker` knows what they do.
+_TWO_PHASE_LABELS = {label: label for label in (*BRANCH_PREPARES, *BRANCH_ENDS, "XA END", "XA RECOVER")}
+_TWO_PHASE_LABELS |= {"XA START": "BEGIN", "XA BEGIN": "BEGIN"}
+
+
+# These three search the words of a statement, joined by spaces.
+_LOOKS_FOR_CONFLICT = re.compile(r" ON (?:CONFLICT|DUPLICATE KEY) |^INSERT (?:\w+ )?IGNORE INTO ")
+_COMMON_TABLE_NAME = re.compile(r"(?:WITH|RECURSIVE|,) (\S+) (?:\( [^()]*\) )?AS (?:NOT )?(?:MATERIALIZED )?\(")
+_LOCK = re.compile(
+    r"^LOCK | FOR (?:NO KEY |KEY )?(?:UPDATE|SHARE)\b| LOCK IN SHARE MODE"
+    r"|[ .](?:GET_LOCK|PG_(?:TRY_)?ADVISORY_(?:XACT_)?LOCK(?:_SHARED)?) \("
+)
+
+
+_LOCK_STRENGTHS = ("UPDATE", "NO")  # FOR UPDATE, and FOR NO KEY UPDATE.
+
+_READ_ONLY_FUNCTION = re.compile(
+    r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
+    r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
+    re.IGNORECASE,
+)
+
+_WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
+
+MAX_TOKENS_TO_TABLE = 6
+"""How far we look for the table of a write: its verb, at most four `_WORDS_BEFORE_TABLE`, and then the table."""
+
+_GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
+
+
+class SqlStatement(NamedTuple):
+    """One SQL statement. Pings and settings have an empty label."""
+
+    label: str
+    may_write: bool = False
+    reads: frozenset[str] = frozenset()
+    writes: frozenset[str] = frozenset()
+    locks: bool = False
+    text: str = ""
+    """The statement as reports show it: abridged, and with `?` for each value."""
+
+
+UNKNOWN_STATEMENT = SqlStatement("SQL", may_write=True)
+
+
+def describe_statement(tokens: list[str]) -> SqlStatement:
+    words = [token.upper() for token in tokens]
+    statement = _describe_label_and_writes(tokens, words)
+    if not statement.label:
+        return statement
+    text = " ".join(words)
+    # A name that the statement defines itself, as in `WITH old AS (...)`, is not a table.
+    own_names = _COMMON_TABLE_NAME.findall(text) if "WITH" in words else ()
+    reads = frozenset(
+        _clean_name(tokens[index]).lower() for index in read_table_indexes(words) if words[index] not in own_names
+    )
+    if _LOOKS_FOR_CONFLICT.search(text):  # What such an insert does depends on the rows that are there.
+        reads |= statement.writes
+    return statement._replace(reads=reads, locks=bool(_LOCK.search(text)))
+
+
+def _describe_label_and_writes(tokens: list[str], words: list[str]) -> SqlStatement:
+    first_word = words[0] if words else ""
+    verb = _VERB_SYNONYMS.get(first_word, first_word)
+    if verb == "WITH":
+        return _describe_with(tokens, words)
+    if verb in ("SELECT", "DECLARE", "("):
+        return _describe_select(tokens, words)
+    if verb in _WRITE_VERBS_WITH_TARGET:
+        return _describe_writes(tokens, verb_indexes=[0])
+    if verb == "ROLLBACK" and "TO" in words:
+        return SqlStatement("ROLLBACK TO SAVEPOINT")
+    if label := _TWO_PHASE_LABELS.get(" ".join(words[:2])):
+        # `XA COMMIT ... ONE PHASE` skips the prepare, and so is a plain commit.
+        return SqlStatement("COMMIT" if words[-2:] == ["ONE", "PHASE"] else label)
+    return _describe_by_verb(verb)
+
+
+def _describe_by_verb(verb: str) -> SqlStatement:
+    """Describe a statement whose label is at most its verb. An empty statement has no verb."""
+    if verb in _NON_WRITING_VERBS:
+        return SqlStatement(verb)
+    if verb in _OTHER_WRITE_VERBS:
+        return SqlStatement(verb, may_write=True)
+    if not verb or verb in _UNLABELLED_VERBS:
+        return SqlStatement("")
+    return UNKNOWN_STATEMENT
+
+
+def _describe_with(tokens: list[str], words: list[str]) -> SqlStatement:
+    """Name a WITH after its writes, or like a SELECT if it has none.
+
+    `WITH old AS (DELETE FROM jobs RETURNING *) INSERT INTO done ...` gets the label "DELETE jobs, INSERT done". A verb
+    counts only directly after a bracket, which rules out FOR UPDATE and DO UPDATE. It does not count before an opening
+    bracket, where it is a function such as `replace(...)`.
+    """
+    verb_indexes = []
+    for index in range(1, len(words) - 1):
+        is_function = words[index + 1] == "("
+        if words[index] in _ROW_WRITE_VERBS and words[index - 1] in ("(", ")") and not is_function:
+            verb_indexes.append(index)
+    return _describe_writes(tokens, verb_indexes) if verb_indexes else _describe_select(tokens, words)
+
+
+def _describe_select(tokens: list[str], words: list[str]) -> SqlStatement:
+    """Name a SELECT after the first table or unknown function that it uses. Those after a FROM come first.
+
+    SELECT count(*) FROM orders          SELECT orders
+    SELECT unnest(defer_jobs())          SELECT defer_jobs()    may write, because we do not know the function
+    SELECT now()                         SELECT now()           a read-only function, for lack of anything better
+    SELECT 1                             no label
+    """
+    fallback_label = ""  # The first read-only function.
+    for index in chain(first_source_indexes(words), function_indexes(words)):
+        if words[index] in RESERVED_WORDS:
+            continue
+        name = _clean_name(tokens[index])
+        is_function = index + 1 < len(words) and words[index + 1] == "("
+        if not is_function:
+            is_locking = any(word == "FOR" and after in _LOCK_STRENGTHS for word, after in pairwise(words))
+            return SqlStatement(f"SELECT {name} FOR UPDATE" if is_locking else f"SELECT {name}")
+        if not _READ_ONLY_FUNCTION.fullmatch(name):
+            return SqlStatement(f"SELECT {name}()", may_write=True, writes=frozenset([f"{name.lower()}()"]))
+        fallback_label = fallback_label or f"SELECT {name}()"
+    return SqlStatement(fallback_label)
+
+
+def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> SqlStatement:
+    """Name a statement after each of these verbs with its table, such as "DELETE orders"."""
+    labels = LabelList()
+    tables = set()
+    for index in verb_indexes:
+        verb = tokens[index].upper()
+        rest = tokens[index + 1 : index + MAX_TOKENS_TO_TABLE]
+        name = _clean_name(next((token for token in rest if token.upper() not in _WORDS_BEFORE_TABLE), ""))
+        labels.add(f"{verb} {name}".rstrip())
+        # NOTIFY names a channel, and no table. A procedure stands for the unknown tables that it writes.
+        if name and verb != "NOTIFY":
+            tables.add(f"{name.lower()}()" if verb == "CALL" else name.lower())
+    return SqlStatement(", ".join(labels.labels), may_write=True, writes=frozenset(tables))
+
+
+def _clean_name(token: str) -> str:
+    """Return a name without its schema, its quotes, and generated parts such as the date of a partition."""
+    unqualified = token.rpartition(".")[2]
+    unquoted = unqualified.strip('"`')
+    return _GENERATED_PART.sub("*", unquoted)[:MAX_NAME_LENGTH]
