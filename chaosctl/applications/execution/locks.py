@@ -234,7 +234,7 @@ def _reserved_amounts(table: str, during: _Reading, end: _Reading) -> set[str]:
     lock's flag. It counts as an amount only if another number in the table falls by 1.
     """
     rows = [each for each in (*during.changes, *end.changes) if each.table == table]
-    is_one_taken = any(row.delta_at(path) == -1 for row in rows for path in row.cells)  # A step is new minus old.
+    is_one_taken = any(row.delta_at(path) == -1 for row in rows for path in row.cells)
     paths = set()
     for row in rows:
         for path, (old, new) in row.cells.items():
