@@ -65,7 +65,7 @@ def test_the_caller_gets_the_status_and_the_service_gets_nothing(run, fault, cod
     assert fault_clause(hit.fault, all_nodes=(), roles={}).endswith(f"status {code}")
 
 
-@pytest.mark.parametrize("message", ["order", "answer to POST /pay"])
+@pytest.mark.parametrize("message", ["order", "answer to POST /pay", "part of answer to GET /events"])
 def test_a_status_needs_a_call_between_services(tmp_path, message):
     file = tmp_path / "status.toml"
     file.write_text(f'faults = [{{ kind = "status", when = {{ message = "{message}" }} }}]\n{EXPERIMENT}')

@@ -15,6 +15,7 @@ from chaosctl.experiment.validation.scope import Scope
 from chaosctl.faults.link_faults import Duplicate, LinkFault, Status
 from chaosctl.services.experiment.connections import packet_settings, transport_of
 from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.support.answer_labels import AnswerKind
 
 NEEDS_LABELS = 'needs labels, which messages have only with network = "streams".'
 _NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
@@ -107,6 +108,7 @@ def _check_status(scope: Scope[ServiceExperiment], fault: Status, path: KeyPath)
         label = fault.when.message
     if label is None:
         return
-    if "answer to " in label or label in client_messages(scope.experiment):
+    is_answer = f"{AnswerKind.OK} " in label  # Other words may come first, as in the label of a part of an answer.
+    if is_answer or label in client_messages(scope.experiment):
         problem = 'answers a call of one service to another. Name its label, such as "POST /pay" or "SMTP message".'
         scope.diagnostics.add(path, problem, at_key=True)
