@@ -241,6 +241,7 @@ def test_each_kind_of_fault_is_tried_or_listed():
     ("keys", "override", "present", "absent"),
     [
         (STORE, "system.nodes=3", {"cut-n1-and-n2", "cut-n1-to-n3", "crash-n1-unheard", "hold-syncs"}, set()),
+        (STORE, "system.nodes=4", {"cut-n1-and-n2", "cut-n1-to-n3", "cut-n1-to-n4"}, set()),
         (STORE, "expect.promise=no-fsync", {"crash-n1-unheard"}, {"hold-syncs", "power-cut-before-sync"}),
         (STORE, "expect.promise=no-durability", {"cut-n1-and-n2"}, {"hold-syncs", "hold-messages-of-n1"}),
         (STORE + ELECTION, "system.nodes=5", {"cut-leader-link-4", "crash-leader-unheard"}, {"crash-n1-unheard"}),
