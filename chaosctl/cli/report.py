@@ -61,6 +61,8 @@ def report(
     as_files = as_html or junit is not None
     if [as_json, as_csv, as_markdown, as_transcript, as_files].count(True) > 1:
         raise BadInput("choose one of --json, --csv, --markdown, --transcript, or files (--html, --junit).")
+    if (start or end) and not as_transcript:
+        raise BadInput("--from and --to need --transcript.")
 
     names = runs or []
     if as_files:

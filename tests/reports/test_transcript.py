@@ -131,3 +131,10 @@ def test_invalid_options_are_refused(options, message, store, tmp_path):
     store(RunBuilder())
     refused = run_cli("report", "--transcript", "--results", tmp_path, *options)
     assert message in str(refused.exception)
+
+
+@pytest.mark.parametrize("option", ["--from", "--to"])
+def test_a_time_without_a_transcript_is_refused(option, store, tmp_path):
+    store(RunBuilder())
+    refused = run_cli("report", "--results", tmp_path, option, "1s")
+    assert "need --transcript" in str(refused.exception)
