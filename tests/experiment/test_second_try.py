@@ -138,3 +138,9 @@ def test_name_in_any_script_names_its_results(name, tmp_path):
     folder = run_one(plan_of(SHORT_PAXOS.replace("ask", name)), tmp_path, simulate=True).folder
     assert folder.parent == tmp_path / name
     assert [found.resolve() for found in find_runs([name], tmp_path)] == [folder]
+
+
+@pytest.mark.parametrize(("key", "is_of_partition"), [("from", True), ("dest", False)])
+def test_a_key_belongs_only_to_the_faults_that_accept_it(key, is_of_partition):
+    (error,) = errors_of(fault(f'kind = "crash"; target = "n1"; {key} = "n2"'))
+    assert ("It belongs to" in error.what) == is_of_partition

@@ -129,7 +129,7 @@ class KeyCorrector:
             return [name for name, kind in model.kinds().items() if key in fields_by_key(kind)]
         if not issubclass(model, FaultTable):
             return []
-        return [name for name in self.catalogue.faults if key in self.catalogue.load_fault(name).model_fields]
+        return [name for name in self.catalogue.faults if key in fields_by_key(self.catalogue.load_fault(name))]
 
     # The errors.
 
