@@ -349,3 +349,11 @@ def test_compose_passes_on_the_secrets_of_a_build():
     hide_project_secrets(read_project([file], {"PIP": "pypi-9Zk3"}))
 
     assert [word for word in ("npm_7Hq2x", "pypi-9Zk3") if word in mask(word)] == []
+
+
+@pytest.mark.thorough
+def test_the_url_of_a_server_may_have_any_valid_port():
+    services = {"db": {"image": "postgres"}}
+    load_project(services, 'system.services.db.url="postgresql://db:65535/shop"')
+    with pytest.raises(BadInput, match="must be the URL of a server"):
+        load_project(services, 'system.services.db.url="postgresql://db:65536/shop"')
