@@ -43,6 +43,8 @@ def _failure_lines(document: ShrinkDocument) -> Iterator[str]:
     """Say how the smallest experiment fails, and how many runs it took to find it."""
     violated = ", ".join(document["violates"])
     confirmed = document["confirmed"]
+    if confirmed and confirmed["runs"] == 0:  # Ctrl-C came before the first repetition had ended.
+        confirmed = None
     # If none of the repetitions failed, the experiment has still failed once, during the search.
     failed_again = confirmed is None or confirmed["failed"] > 0
     fails = "still fails" if failed_again else "seldom fails"

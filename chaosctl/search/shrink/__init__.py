@@ -14,6 +14,7 @@ a fault struck (`single_faults.py`).
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -79,6 +80,7 @@ class ShrinkResult:
     """Whether the budget or Ctrl-C ended the search, so that a smaller experiment may exist."""
     confirmed: int | None = None
     """How many of the confirmation runs failed in the same way. None in simulation."""
+    confirmation_runs: int = 0
 
     @property
     def progress(self) -> str:
@@ -123,7 +125,9 @@ def as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
         "runs": result.runs,
         "wall_s": result.wall_s,
         "is_cut_short": result.is_cut_short,
-        "confirmed": None if result.confirmed is None else {"failed": result.confirmed, "runs": CONFIRMATION_RUNS},
+        "confirmed": None
+        if result.confirmed is None
+        else {"failed": result.confirmed, "runs": result.confirmation_runs},
         "removed": result.removed,
         "lowered": {key: {"before": before, "after": after} for key, (before, after) in result.lowered.items()},
         "file": str(path),
@@ -179,6 +183,7 @@ class _Shrinker:
         """
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)
+        confirmation_runs = 1 if self._is_simulated else CONFIRMATION_RUNS
         try:
             is_storm = self._is_simulated and self._cut_storm(reduction)
             reduction.remove_parts()
@@ -193,13 +198,17 @@ class _Shrinker:
             self._try_script(reduction)
             while reduction.reduce_once():
                 self._try_script(reduction)
-        except (_BudgetSpentError, KeyboardInterrupt):
+        except _BudgetSpentError:
             result.is_cut_short = True
+        except KeyboardInterrupt:
+            result.is_cut_short = True
+            if not self._is_simulated:  # Real runs would keep the user waiting.
+                confirmation_runs = 0
 
         result.experiment = reduction.smallest
         result.removed = reduction.removed
         result.lowered = reduction.lowered
-        self._confirm()
+        self._confirm(confirmation_runs)
         return result
 
     def _cut_storm(self, reduction: Reduction) -> bool:
@@ -254,11 +263,14 @@ class _Shrinker:
         self._progress(result)
         return _run(plan, is_simulated=self._is_simulated)
 
-    def _confirm(self) -> None:
+    def _confirm(self, runs: int) -> None:
         """Run the final experiment again, to record why and how often it fails."""
         result = self._result
-        runs = 1 if self._is_simulated else CONFIRMATION_RUNS
-        summaries = [_run(_plan(result.experiment), is_simulated=self._is_simulated) for _ in range(runs)]
+        summaries: list[_RunSummary] = []
+        with suppress(KeyboardInterrupt):  # Ctrl-C must not lose the experiment that we have found.
+            while len(summaries) < runs:
+                summaries.append(_run(_plan(result.experiment), is_simulated=self._is_simulated))
+        result.confirmation_runs = len(summaries)
         failures = [summary for summary in summaries if self._fails_like_original(summary)]
         if failures:
             result.why = failures[0].why

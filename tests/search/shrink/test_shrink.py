@@ -17,8 +17,9 @@ from chaosctl.analysis.history.files.findings import CheckResult, Verdict, Verdi
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, shrink, write_file
+from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, as_document, shrink, write_file
 from chaosctl.support.errors import BadInput
 from tests.conftest import every_third
 from tests.patterns.runs import with_script
@@ -163,6 +164,28 @@ def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
 
     assert 1 <= minimal.experiment.duration < 2
     assert minimal.confirmed == CONFIRMATION_RUNS
+
+
+@pytest.mark.parametrize(("good_runs", "confirmations"), [(2, 0), (5, 2)], ids=["searching", "confirming"])
+def test_ctrl_c_stops_at_once_and_keeps_the_result(monkeypatch, tmp_path, good_runs, confirmations) -> None:
+    plans = []
+
+    def run(plan, _results):
+        plans.append(plan)
+        verdict = VerdictDocument(verdict="fail", checks={"echo": CheckResult(Verdict.FAIL, "wrong")}, why="wrong")
+        return SimpleNamespace(interrupted=len(plans) == good_runs + 1, verdict=verdict)
+
+    monkeypatch.setattr("chaosctl.search.shrink.run_slow_enough", run)
+
+    try:
+        minimal = shrink(load(REAL_SYSTEM, catalogue()), 1, Budget(runs=3))
+    except KeyboardInterrupt:
+        pytest.fail("the result was lost")
+
+    document = as_document(minimal, write_file(minimal, tmp_path))
+    assert len(plans) == good_runs + 1
+    assert document["confirmed"] == {"failed": confirmations, "runs": confirmations}
+    assert "still fails" in shrink_text.render(document)
 
 
 # Random faults of messages.
