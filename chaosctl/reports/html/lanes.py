@@ -177,6 +177,8 @@ def _calls_until_contradiction(recording: Recording, contradiction: Counterexamp
 def _select_calls(calls: list[Call], contradiction: Counterexample) -> list[Call]:
     """Choose the calls to draw: half are the latest involved in the contradiction, and half the latest overall."""
     involved = [call for call in calls if call.invoked.index in {*contradiction.involved, contradiction.stuck}]
+    # The stuck call goes last, so that it is drawn however early it began.
+    involved.sort(key=lambda call: call.invoked.index == contradiction.stuck)
     half = MAX_OPERATIONS // 2
     selected = {call.invoked.index for call in involved[-half:] + calls[-half:]}
     return [call for call in calls if call.invoked.index in selected]

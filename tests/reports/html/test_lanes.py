@@ -75,3 +75,17 @@ def test_a_long_history_is_drawn_from_its_end():
     short = picture_violation(run)
     assert sum(map(len, short.lanes.values())) <= MAX_OPERATIONS
     assert [bar.role for bar in short.lanes["c1"]] == ["stuck"], "the operation itself is in every picture"
+
+
+def test_the_stuck_operation_is_drawn_however_early_it_began():
+    run = RecordingBuilder().call("write", 0, 1, value=0, client="c0")
+    run.call("read", 2, 1000, result=99, client="c1")
+    for number in range(1, 2 * MAX_OPERATIONS):
+        run.call("write", 10 * number, 10 * number + 5, value=number, client="c0")
+    recording = run.recording()
+    contradiction = judge_check("linearizable", recording).contradiction
+    assert contradiction is not None
+    contradiction.involved = [row.index for row in recording.operations if row.type == "invoke"]  # As if not shrunk.
+
+    lanes = picture_of(recording, contradiction).lanes
+    assert [bar.role for bar in lanes.get("c1", [])] == ["stuck"]
