@@ -9,6 +9,7 @@ import re
 import pytest
 from rich.console import Console
 
+from chaosctl.analysis.history.files.findings import ThresholdResult, Verdict
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.tables import metric_table
 from chaosctl.reports.details.unserved import unserved_tables
@@ -16,6 +17,7 @@ from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full
 from chaosctl.reports.terminal.timeline import timeline
+from chaosctl.reports.wording.formatting import format_measured
 from chaosctl.reports.wording.symbols import UNICODE
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.reports.steady_load import OPERATION_TIMES_MS, PASS, REFUSED, add_workload
@@ -242,3 +244,14 @@ def test_the_answer_about_data_claims_only_what_was_checked(store, results, answ
     checks = {name: {"result": result} for name, result in results.items()}
     row = summary_of(store(RunBuilder(workload="bank"), PASS | {"checks": checks})).consistency
     assert (row.value, row.result) == (answer, mark)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_lower_bound", "text"),
+    [(1.9996, False, "less than 2 s"), (1.9996, True, ">= 2.000 s"), (2.0004, True, "more than 2 s")],
+)
+def test_a_lower_bound_is_never_called_less_than_its_limit(value, is_lower_bound, text):
+    threshold = ThresholdResult(
+        metric="downtime", result=Verdict.UNKNOWN, max=2, value=value, is_lower_bound=is_lower_bound
+    )
+    assert format_measured(threshold, "s") == text

@@ -134,6 +134,8 @@ def _beside_limit(value: float, threshold: ThresholdResult, unit: str, precision
     for limit in (threshold.min, threshold.max):
         if limit is None or limit == value:
             continue
+        if threshold.is_lower_bound and value < limit:  # The true value may lie on either side of the limit.
+            continue
         if _measured_digits(limit, threshold, unit, precision_s) == rounded:
             relation = "more" if value > limit else "less"
             return f"{relation} than {format_limit(limit, unit)}"
