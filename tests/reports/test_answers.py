@@ -100,3 +100,18 @@ def test_a_threshold_on_lost_writes_names_the_fault_that_lost_them():
         exit_code=1,
     )
     assert re.search("fault +split: ", text)
+
+
+@pytest.mark.parametrize(("f", "is_fault_blamed"), [("read", True), ("write", False)])
+def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_missed_it_before(f, is_fault_blamed):
+    """Nine in ten operations are reads, so only the writes never reach the throughput."""
+    text = screen(
+        f"""
+        system.pattern = "single"
+        workload = {{ rate = 100, options = {{ reads = 0.9, cas = 0 }} }}
+        faults = [{{ kind = "crash", target = "n1", at = "500ms", duration = "900ms" }}]
+        expect.thresholds = [{{ metric = "throughput", f = "{f}", min = 60 }}]
+        """,
+        exit_code=1,
+    )
+    assert ("none of its faults" not in text) == is_fault_blamed

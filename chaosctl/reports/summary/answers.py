@@ -16,11 +16,13 @@ from collections.abc import Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
+from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.analysis.verdict.losses import are_one_cause
+from chaosctl.experiment.model import SIDES
 from chaosctl.reports.details.harms import (
     BlamedFaults,
     FoundHarm,
@@ -252,9 +254,25 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
 
 
 def _was_missed_before_faults(run: StoredRun, threshold: ThresholdResult) -> bool:
-    before = overall_value(run, threshold.metric, "before")
+    before = _value_before_faults(run, threshold)
     if before is None or before.value is None:
         return False
     was_too_low = threshold.min is not None and before.value < threshold.min
     was_too_high = threshold.max is not None and before.value > threshold.max
     return was_too_low or was_too_high
+
+
+def _value_before_faults(run: StoredRun, threshold: ThresholdResult) -> MeasuredValue | None:
+    """Return the value that the operations which a threshold selects had before the first fault."""
+    if not run.metrics:
+        return None
+    # `side` names a node or a side of a partition. There are no sides before the faults, so all clients stand in.
+    node = "" if threshold.side in SIDES else threshold.side
+    return run.metrics.find(
+        threshold.metric,
+        phase="before",
+        f=threshold.f or "",
+        node=node or "",
+        region=threshold.region or "",
+        type=threshold.type or "",
+    )
