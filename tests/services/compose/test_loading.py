@@ -357,3 +357,9 @@ def test_the_url_of_a_server_may_have_any_valid_port():
     load_project(services, 'system.services.db.url="postgresql://db:65535/shop"')
     with pytest.raises(BadInput, match="must be the URL of a server"):
         load_project(services, 'system.services.db.url="postgresql://db:65536/shop"')
+
+
+@pytest.mark.parametrize("action", ['{ post = "/tidy" }', '{ run = ["true"] }'])
+def test_a_server_in_a_container_gets_no_advice_that_is_refused_too(action):
+    with pytest.raises(BadInput, match="Use a command fault"):
+        load_project({"db": {"image": "postgres"}}, f"system.services.db.actions.tidy={action}")

@@ -135,6 +135,8 @@ def _form_error(name: str, action: ActionTable, service: ServiceTable, server_cl
     if form is _Form.BUILT_IN:
         # When we check a recorded run, the user's class is not loaded, so we cannot look up its built-in actions.
         return "" if service.kind == PLACEHOLDER_KIND else _built_in_error(name, server_class)
+    if service.kind and service.container:
+        return f"cannot use {form} for a server in a container. Use a command fault."
     if service.kind and form is not _Form.RUN:
         return f"cannot be {form} beside `kind`, which already describes the system. Use `run`."
     if (service.endpoints or service.container) and form is not _Form.REQUEST:
