@@ -117,7 +117,7 @@ class PlanProgress:
                 yield f"A trial did not happen: {entry.name}. The reason: {trial.not_injected_reason}."
 
     def gaps_of_read_errors(self) -> Iterator[str]:
-        for trial in self._last_by_name.values():
+        for trial in self._trials:  # A follow-up has the name of its failover, and must not hide its error.
             if trial.observation.read_error:
                 yield f"The changes could not be read: {trial.observation.read_error}"
 
