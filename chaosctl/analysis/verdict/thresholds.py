@@ -67,6 +67,8 @@ def _machine_may_explain(
     threshold: Threshold, judged: ThresholdResult, metrics: RunMetrics, recording: Recording
 ) -> bool:
     """Return whether the result of a disturbed run could be different on an idle machine."""
+    if len(_select(threshold, metrics)) > 1:
+        return False  # That is a mistake in the file.
     if judged.value is None or not judged.samples:
         return True
     metric = load(threshold.metric)

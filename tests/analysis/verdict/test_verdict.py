@@ -358,6 +358,14 @@ def test_saturation_is_not_blamed_on_the_machine():
     assert disturbance.endswith("--slowdown 3`.")
 
 
+def test_an_ambiguous_threshold_is_not_blamed_on_the_machine():
+    values = [MeasuredValue(0.5, samples=10, extra={"part": part}) for part in "ab"]
+    metrics = {"availability": msgspec.structs.replace(_metric(0.5), values=values)}
+    expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.1)])
+    [threshold] = verdict_of(_served_run(ONE_LEADER).events(BUSY), expect, metrics=metrics).thresholds
+    assert threshold.why.startswith("This selection has 2 values.")
+
+
 def test_no_absurd_slowdown_is_advised():
     verdict = verdict_of(_served_run(ONE_LEADER).events(f"{ONE_STALL} slowdown_needed=98"))
     assert verdict.disturbance.endswith("Stop other programs and repeat.")
