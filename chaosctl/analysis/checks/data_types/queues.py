@@ -163,11 +163,12 @@ class _QueueHistory:
     @property
     def missing(self) -> list[Call]:
         """The acknowledged enqueues whose messages no client received."""
+        initial_counts = Counter(self.initial)
         missing = []
         for message, enqueues in self.sent.items():
             acknowledged = [call for call in enqueues if call.outcome == "ok"]
-            times_received = len(self.received.get(message, ()))
-            # Clients may send equal messages. Each dequeue accounts for one of them.
+            # Messages may be equal. Each dequeue accounts for one of them, beginning with the initial ones.
+            times_received = max(0, len(self.received.get(message, ())) - initial_counts[message])
             missing += acknowledged[times_received:]
         return sorted(missing, key=lambda call: call.invoked.index)
 
@@ -200,20 +201,22 @@ class _QueueHistory:
         """
         if not self.empty_dequeues or self.has_unanswered_drain:
             return []
-        missing = [message for message in self.initial if message not in self.received]
+        received_counts = Counter({message: len(dequeues) for message, dequeues in self.received.items()})
+        missing = list((Counter(self.initial) - received_counts).elements())
         absent_count = len(missing) + len(self.missing_from_empty_queue)
         return missing if absent_count > self.unanswered_dequeue_count else []
 
     def reorderings(self) -> list[_Reordering]:
         """Return each overtaken message, with one that overtook it.
 
-        Only certain cases count: both values are unique, and neither the enqueues nor the dequeues overlap.
+        Only certain cases count: both values were sent only once, and neither the enqueues nor the dequeues overlap.
         """
-        deliveries = [
-            _Delivery(enqueues[0], self.received[message][0])
-            for message, enqueues in self.sent.items()
-            if len(enqueues) == 1 and message in self.received
-        ]
+        initial_counts = Counter(self.initial)
+        deliveries = []
+        for message, enqueues in self.sent.items():
+            dequeues = self.received.get(message, [])[initial_counts[message] :]  # Equal initial messages leave first.
+            if len(enqueues) == 1 and dequeues:
+                deliveries.append(_Delivery(enqueues[0], dequeues[0]))
         deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
 
         # Message B overtakes message A if B was sent after A was acknowledged, and B came out before the dequeue of A

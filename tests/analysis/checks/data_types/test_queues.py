@@ -73,6 +73,22 @@ def test_an_initial_message_that_is_sent_again_may_come_out_twice(text, verdict)
     assert judge_check("single-delivery", recording).result == verdict
 
 
+@pytest.mark.parametrize(
+    ("initial", "text", "verdict"),
+    [
+        ([1], "+1 -1 -", "fail"),
+        ([1, 1], "+2 -1 -2 -", "fail"),
+        ([1], "+1 -1", "unknown"),
+        ([1], "+1 -1 -? -", "unknown"),
+        ([1], "+1 -1 -1 -", "pass"),
+        ([1], "+2 +1 -1 -2 -1 -", "pass"),  # The first 1 is the initial one, so it has not overtaken 2.
+        ([1], "+1 +2 -2 -1 -1 -", "fail"),
+    ],
+)
+def test_an_initial_message_is_not_mistaken_for_an_equal_one(initial, text, verdict):
+    assert parse_queue_history(text, initial=initial).check("fifo-queue").result == verdict
+
+
 def test_an_unanswered_drain_may_have_taken_all_that_was_left():
     run = parse_queue_history("+1 +2 +3 -1").then("drain", "info").then("drain", result=[])
     assert run.check("total-queue").result == "unknown"
