@@ -38,6 +38,9 @@ from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, violated
 
 MAX_SHOWN_OFFSETS = 10
 
+UNNAMED_NODE = "The log"
+"""Stands for the node in an imported history that names none."""
+
 NO_OFFSET = -1
 """Below every offset. It stands for a key that has no committed offset."""
 
@@ -113,7 +116,7 @@ class _LogHistory:
         finals = self._final_by_node(self.polls)
         if not finals:
             return "Nothing was compared: no final poll was answered."
-        asked_nodes = {row.node for row in recording.operations if row.final}
+        asked_nodes = {row.node or UNNAMED_NODE for row in recording.operations if row.final}
         nodes = sorted((asked_nodes or finals.keys()) - damaged_nodes(recording))
         expected = _positions(self.acknowledged_sends)
         behind = [node for node in nodes if expected - _positions(finals.get(node, []))]
@@ -260,7 +263,7 @@ class _LogHistory:
         for call in calls:
             is_final = call.invoked.final if self.marks_final_reads else call.invoked.index > self.last_update_index
             if is_final:
-                by_node[call.last.node or "The log"].append(call)
+                by_node[call.last.node or UNNAMED_NODE].append(call)
         return by_node
 
 

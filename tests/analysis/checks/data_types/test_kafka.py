@@ -84,3 +84,13 @@ def test_a_stale_poll_is_no_loss_unless_it_is_final():
     run.then("send", value=["k1", 71], result=0)
     run.then("poll", value=FROM_START, result={}, node="n2")
     assert run.check("kafka").result == "unknown"
+
+
+@pytest.mark.parametrize(("bug", "verdict"), [(None, "pass"), ("not read to the end", "unknown")])
+def test_final_polls_need_not_name_a_node(bug, verdict):
+    run = RecordingBuilder()
+    for offset, message in CORRECT_LOG:
+        run.then("send", value=["k1", message], result=offset, node="")
+    run.then("commit_offsets", value={"k1": 1}, result={"k1": 1}, node="")
+    add_final_reads(run, "", CORRECT_LOG, bug)
+    assert run.check("kafka").result == verdict
