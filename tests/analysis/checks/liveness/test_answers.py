@@ -42,11 +42,13 @@ class RequestsToN2(RecordingBuilder):
         self.log_message(at_ms, process=client, dest="n2", type="write", msg_id=1)
         return client
 
-    def log_message(self, at_ms: int, status: str = "delivered", why: str = "", **sent) -> "RequestsToN2":
-        """Record that a message was sent, and that it was delivered or dropped at once."""
+    def log_message(
+        self, at_ms: int, status: str = "delivered", why: str = "", delay_ms: int = 0, **sent
+    ) -> "RequestsToN2":
+        """Record that a message was sent, and that it was delivered or dropped after `delay_ms`."""
         number = len(self._messages)
         self._messages.append(MessageRow(time=at_ms * MS, id=number, status="sent", **sent))
-        self._messages.append(MessageRow(time=at_ms * MS, id=number, status=status, why=why))
+        self._messages.append(MessageRow(time=(at_ms + delay_ms) * MS, id=number, status=status, why=why))
         return self
 
     def verdict(self) -> str:
@@ -57,6 +59,13 @@ def test_a_silent_node_fails_and_is_named():
     result = RequestsToN2().answer_requests(at_ms=0).ignore_requests(at_ms=1000).check("answers")
     assert result.result == "fail"
     assert result.why == 'n2 never answered 3 requests, although no fault was near. The first was "write" at 1.000 s.'
+
+
+def test_evidence_says_when_a_delayed_request_was_read():
+    run = RequestsToN2().answer_requests(at_ms=0)
+    run.log_message(1000, delay_ms=400, process="c99", dest="n2", type="write", msg_id=1)
+    result = run.ignore_requests(at_ms=2000).check("answers")
+    assert result.evidence[0].text == "n2 read a write at 1.400 s"
 
 
 def test_later_answers_do_not_excuse_ignored_requests():
