@@ -116,6 +116,7 @@ class LeaderConvergenceTime:
         waits = []
         for partition in partitions:
             if partition.end_ns in heals_ns:  # Otherwise another partition went on, or the run was over.
+                heals_ns.remove(partition.end_ns)  # Partitions that heal together count once.
                 convergence = _convergence_after(observed, partition)
                 convergences.append(convergence)
                 waits.append((partition.end_ns, partition.end_ns + to_ns(convergence["seconds"])))

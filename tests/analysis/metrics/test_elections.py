@@ -82,6 +82,12 @@ def test_leader_convergence_starts_when_the_last_partition_heals(second_start_ms
     assert run.value("leader-convergence-time") == pytest.approx(0.1)
 
 
+def test_partitions_that_heal_together_count_as_one():
+    run = with_leaders(Election(1300, "n2", term=2)).event(2100, "n1", "stepped_down", term=1)
+    run.fault(1000, 2000, "partition", **ISOLATE_N1).fault(1500, 2000, "partition", **ISOLATE_N1)
+    assert run.metric("leader-convergence-time").samples == 1
+
+
 def test_leader_convergence_needs_a_partition():
     assert with_crash(with_leaders(SECOND_LEADER)).metric("leader-convergence-time") is None
 
