@@ -139,8 +139,8 @@ def _of_longest_outage(threshold: ThresholdResult, selection: Slice, recording: 
 
 def _after_faults(_threshold: ThresholdResult, _selection: Slice, recording: Recording) -> _Missed:
     missed = []
-    for gap in recoveries_of(recording):
-        missed += [call for call in gap.missed if call.due_ns >= gap.start_ns]
+    for recovery in recoveries_of(recording):
+        missed += [call for call in recovery.missed if call.due_ns >= recovery.start_ns]
     calls = _distinct(missed)
     claim = f"After the end of a fault, {count_text(len(calls), 'operation')} still failed or hung"
     return _Missed(calls, claim)

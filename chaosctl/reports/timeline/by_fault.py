@@ -155,8 +155,8 @@ class FaultTimeline(NamedTuple):
         takeovers = {each.fault.row.occurrence for each in leader_failures(recording)}
 
         def badness(each: TimelineEntry) -> tuple[bool, bool, int, bool, float]:
-            gaps = outages.counted_for_faults(each.faults)
-            down_s = max((gap.seconds for gap in gaps), default=0)
+            estimates = outages.counted_for_faults(each.faults)
+            down_s = max((estimate.seconds for estimate in estimates), default=0)
             is_takeover = each.faults[-1].row.occurrence in takeovers
             return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s
 

@@ -128,7 +128,7 @@ def _unreadable_since_ns(recording: Recording) -> int:
     run. We look back from there to find when the failures began, so that the table does not claim a recovery after
     that.
     """
-    nodes = {gap.node for outage in events_of(recording, NotRecovered) for gap in outage.unserved}
+    nodes = {failure.node for outage in events_of(recording, NotRecovered) for failure in outage.unserved}
     # For each request (node, operation, argument), the calls that went unanswered since it last got an answer.
     failures: defaultdict[tuple[str, str, str], list[Call]] = defaultdict(list)
     for call in calls_of(recording):
