@@ -89,7 +89,7 @@ def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> Check
     """
     busy = describe_disturbance(recording, with_short_delays=True)
     if result.result is Verdict.PASS and busy:
-        return replace(untested(busy, Evidence(result.why)), disturbance=busy)
+        return replace(untested(busy, Evidence(result.why)), disturbance=busy, rank=result.rank, harm=result.harm)
     return result
 
 
