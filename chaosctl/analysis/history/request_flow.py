@@ -292,7 +292,7 @@ class Annotator:
         """Return whether the client begins another attempt with this message."""
         return False
 
-    def touches_wrong_data(self, sent: MessageRow, receiver: str) -> bool:  # noqa: ARG002 - for subclasses.
+    def touches_wrong_data(self, sent: MessageRow) -> bool:  # noqa: ARG002 - for subclasses.
         """Return whether a message reads or writes something that is known to be wrong in the end."""
         return False
 
@@ -321,7 +321,7 @@ def _hops_of(messages: Sequence[JoinedMessage], faults: Sequence[FaultPeriod], a
         is_first_of_kind = kind not in first_exchanges
         first_exchange = first_exchanges.setdefault(kind, _exchange_of(sent))
         follows_fault = any(fault.start_ns <= sent.time for fault in faults)
-        is_wrong = annotator.touches_wrong_data(sent, receiver)
+        is_wrong = annotator.touches_wrong_data(sent)
         if annotator.is_retry(sent):
             attempt += 1
         yield Hop(
@@ -354,7 +354,7 @@ def _deciding_commits(messages: Sequence[JoinedMessage], annotator: Annotator) -
     suspect_exchanges = set()
     for message in messages:
         sent = message.sent
-        if message.is_hit or (annotator.touches_wrong_data(sent, sent.dest) and not sent.type.startswith("SELECT")):
+        if message.is_hit or (annotator.touches_wrong_data(sent) and not sent.type.startswith("SELECT")):
             suspect_exchanges.add(_exchange_of(sent))
 
     # If no fault met a message, the position is 0, and all commits count as after the fault.

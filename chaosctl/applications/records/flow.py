@@ -63,10 +63,10 @@ class _TrialAnnotator(Annotator):
     def is_retry(self, sent: MessageRow) -> bool:
         return sent.id in self._retries
 
-    def touches_wrong_data(self, sent: MessageRow, receiver: str) -> bool:
+    def touches_wrong_data(self, sent: MessageRow) -> bool:
         # A label such as "UPDATE orders" names its table. A stub, which stands in for an outside service, is the
         # receiver.
-        names = map(bare_name, (*sent.type.split(), receiver))
+        names = map(bare_name, (*sent.type.split(), self.service_of(sent.dest)))
         return not sent.is_answer and not self._wrong_tables.isdisjoint(names)
 
     def _program_of(self, held: MessageRow, recording: Recording) -> str:

@@ -34,8 +34,8 @@ SHOP = app(ROWS, request={"messages": USUAL}).twice(ROWS, OK, CONFLICT)
 class Traffic:
     """The messages of one trial."""
 
-    def __init__(self):
-        self.run = RunBuilder(workload="application", placement={"api": ("api",), "db": ("db",)})
+    def __init__(self, **placement):
+        self.run = RunBuilder(workload="application", placement={"api": ("api",), "db": ("db",), **placement})
         self.send("c0", "api", PAY)
 
     def send(self, source, dest, label, *, is_reset=False, **fields):
@@ -89,6 +89,13 @@ def test_no_number_of_writes_hides_the_deciding_commit():
     traffic.call("UPDATE feed", "call", "", commits=False)
     assert {"COMMIT (INSERT orders)", "UPDATE feed (connection reset)"} <= {step.text for step in traffic.steps(ERROR)}
     assert explore(traffic.trial(ERROR)).findings[0].statements[0].text.startswith("COMMIT")
+
+
+@pytest.mark.parametrize("node", ["mail", "mail-1"])
+def test_a_call_to_a_wrong_stub_is_deciding_whatever_its_node_is_called(node):
+    traffic = Traffic(mail=(node,)).send("api", node, "POST /send", connection=1, commits=True)
+    flow = trial_flow(traffic.trial(ERROR).recording(), 0, ["mail"])
+    assert flow.steps[-1].is_deciding
 
 
 def test_equal_retries_share_a_row_and_a_refusal_with_status_200_is_not_ok():
