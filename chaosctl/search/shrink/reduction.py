@@ -84,6 +84,7 @@ class Reduction:
             self.smallest = _with_value(experiment, ("workload", "rate"), experiment.rate)
         self.removed: dict[str, list[str]] = {}
         self.lowered: dict[str, ValueChange] = {}
+        self._fault_paths: dict[str, KeyPath] = {}  # For each key in `lowered` that belongs to a fault.
         self._fails = fails
 
     def reduce_once(self) -> bool:
@@ -174,6 +175,8 @@ class Reduction:
                 if not is_empty_script and self._fails(smaller):
                     self.smallest = smaller
                     self._note_removed(path, chunk)
+                    if path == ("faults",):
+                        self._forget_faults(range(start, start + len(chunk)))
                 else:
                     start += size
             size //= 2
@@ -236,6 +239,25 @@ class Reduction:
         earlier_change = self.lowered.get(key)
         original = earlier_change.before if earlier_change else _value_text(before, is_time=is_time)
         self.lowered[key] = ValueChange(original, _value_text(value, is_time=is_time))
+        if path[0] == "faults":
+            self._fault_paths[key] = path
+
+    def _forget_faults(self, removed: range) -> None:
+        """Drop the changes of the faults that had these indexes, and rename the rest: "crash-2" may now be "crash"."""
+        old_changes, self.lowered = self.lowered, {}
+        old_paths, self._fault_paths = self._fault_paths, {}
+        for old_key, change in old_changes.items():
+            if old_key not in old_paths:
+                self.lowered[old_key] = change
+                continue
+            _, index, *keys = old_paths[old_key]
+            if index in removed:
+                continue
+            shift = len(removed) if int(index) >= removed.stop else 0
+            path = ("faults", int(index) - shift, *keys)
+            key = _key_text(path, self.smallest)
+            self.lowered[key] = change
+            self._fault_paths[key] = path
 
 
 def _top_level_tables(experiment: Experiment) -> list[KeyPath]:

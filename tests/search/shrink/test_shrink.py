@@ -20,6 +20,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, as_document, shrink, write_file
+from chaosctl.search.shrink.reduction import Reduction
 from chaosctl.support.errors import BadInput
 from tests.conftest import every_third
 from tests.patterns.runs import with_script
@@ -186,6 +187,20 @@ def test_ctrl_c_stops_at_once_and_keeps_the_result(monkeypatch, tmp_path, good_r
     assert len(plans) == good_runs + 1
     assert document["confirmed"] == {"failed": confirmations, "runs": confirmations}
     assert "still fails" in shrink_text.render(document)
+
+
+def test_a_fault_inherits_no_changes_from_a_removed_fault() -> None:
+    crashes = ", ".join(f'{{ kind = "crash", target = "n{n}", at = "{n}00ms" }}' for n in (1, 2))
+    needed = {"n1", "n2"}
+    experiment = load(NO_DEDUP, catalogue(), overrides=[f"faults=[{crashes}]"])
+    reduction = Reduction(experiment, lambda each: needed <= {fault.target for fault in each.faults})
+    reduction.reduce_once()
+
+    needed.remove("n1")
+    reduction.reduce_once()
+
+    originals = {key: change.before for key, change in reduction.lowered.items() if key.startswith("crash")}
+    assert originals == {"crash.at": "200ms"}
 
 
 # Random faults of messages.
