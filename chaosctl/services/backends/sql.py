@@ -172,6 +172,8 @@ class SqlDatabase:
         try:
             await transaction.connection.call(self.dialect.commit)
             is_usable = True
+        except StatementRejected as rejection:
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
         except ConnectionLost as lost:
             why = f"the database was gone before it had committed: {lost}"
             if not event_keys:  # No row can show whether it committed, so the outcome is indeterminate.

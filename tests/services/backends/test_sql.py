@@ -17,7 +17,7 @@ import trio
 from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ServerLink
-from chaosctl.services.backends.dialect import load_dialect
+from chaosctl.services.backends.dialect import StatementRejected, load_dialect
 from chaosctl.services.backends.sql import SqlDatabase
 from chaosctl.services.servers.postgresql import MAX_PREPARED_TRANSACTIONS
 from tests.conftest import HANG_TIMEOUT_S
@@ -289,3 +289,15 @@ def test_no_acknowledged_commit_is_lost(server):
         row_counts = list(threads.map(commit_and_count_rows, range(CLIENTS)))
 
     assert row_counts == [COMMITS_PER_CLIENT] * CLIENTS
+
+
+@pytest.mark.trio
+async def test_a_rejected_commit_reaches_the_role_as_an_rpc_error(server, role, monkeypatch):
+    def reject(_connection):
+        raise StatementRejected("the disk is full")
+
+    async with start_node(server, Disk(), role, lock_timeout=HANG_TIMEOUT_S) as node:
+        monkeypatch.setattr(node.database.dialect, "commit", reject)
+        with pytest.raises(RpcError, match="the disk is full"):
+            await write(node.database, "rejected-commit", 1)
+        assert await read(node.database, "rejected-commit") is None
