@@ -90,7 +90,8 @@ class StreamStore:
             if not is_written:  # We were cancelled, so put the changes and events back for the next sync.
                 self.held = held + self.held
                 self._dirty = changes | self._dirty
-                self._replace_connection()
+                # Redis may have added entries whose IDs we lack. So the next write must reconnect, and reload them.
+                self._connection.abandon()
 
         if held:
             await self._send_events(held)
@@ -152,12 +153,9 @@ class StreamStore:
     # The connection
 
     async def _reconnect(self) -> None:
-        self._replace_connection()
-        await trio.sleep(RETRY_S)
-
-    def _replace_connection(self) -> None:
         self._connection.abandon()
         self._connection = self._new_connection()
+        await trio.sleep(RETRY_S)
 
     def _new_connection(self) -> BackendConnection:
         return BackendConnection(self._connector, trio.CapacityLimiter(1))

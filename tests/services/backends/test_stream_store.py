@@ -10,6 +10,7 @@ from dataclasses import dataclass
 import pytest
 import trio
 
+from chaosctl.services.backends.connection import BackendConnection
 from chaosctl.services.backends.stream_store import EVENT_TABLE, StreamStore
 from tests.conftest import HANG_TIMEOUT_S
 from tests.services.backends.fake_node import NODE_ID, Disk, FakeIncarnation, running_node
@@ -145,3 +146,23 @@ async def test_a_running_node_loses_what_redis_has_lost(tmp_path):
             with trio.fail_after(HANG_TIMEOUT_S):
                 await node.store.sync()
             assert node.store.scan("message/", int) == {"message/2": 2}
+
+
+async def test_a_key_from_a_cancelled_sync_can_be_deleted(redis, monkeypatch):
+    call = BackendConnection.call
+
+    async def cancel_before_the_answer(*arguments):
+        await call(*arguments)
+        scope.cancel()
+        await trio.sleep_forever()
+
+    async with start_node(redis) as node:
+        node.store.put("message/1", 1)
+        with trio.CancelScope() as scope, monkeypatch.context() as patch:
+            patch.setattr(BackendConnection, "call", cancel_before_the_answer)
+            await node.store.sync()
+        node.store.delete("message/1")
+        await node.store.sync()
+
+    async with start_node(redis, incarnation=1) as node:
+        assert node.store.scan("message/", int) == {}
