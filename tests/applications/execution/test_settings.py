@@ -2,6 +2,7 @@
 
 import pytest
 
+from chaosctl.runner.planning import load_plan
 from chaosctl.runner.run import run_on_processes
 from chaosctl.support.errors import BadInput
 from tests.applications.execution.runs import require
@@ -28,3 +29,13 @@ def test_the_setting_that_a_server_rejects_is_named(tmp_path, kind, right, wrong
     require(kind)
     with pytest.raises(BadInput, match=r"app.toml:8:.* rejects it"):
         run_on_processes(plan_with(tmp_path, kind, right, wrong), tmp_path)
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+def test_a_rejected_setting_of_a_single_service_is_named(tmp_path):
+    require("etcd")
+    file = tmp_path / "etcd.toml"
+    file.write_text('name = "etcd"\n[system.service]\nkind = "etcd"\nsettings.snapshot-cont = 5')
+    with pytest.raises(BadInput, match=r"etcd.toml:4:.* rejects it"):
+        run_on_processes(load_plan(file, seed=1, overrides=(), simulate=False), tmp_path)
