@@ -155,3 +155,19 @@ def test_a_status_that_the_scenario_asserts_is_no_outage(run, tmp_path):
     (tmp_path / "scenario.py").write_text(SCENARIO.replace("409", "429"))
     verdict = run("workload.rate=2").verdict
     assert verdict.verdict == "pass", verdict.why
+
+
+HEAD_THEN_POST = """
+import http.client, sys
+
+connection = http.client.HTTPConnection(sys.argv[1].removeprefix("http://"))
+for method in ("HEAD", "POST"):
+    connection.request(method, "/")
+    connection.getresponse().read()
+"""
+
+
+def test_a_scenario_keeps_its_connection_after_a_head_request(run, tmp_path):
+    (tmp_path / "scenario.py").write_text(HEAD_THEN_POST)
+    finished = run("faults=[]", "stepwise=false", "workload.rate=2")
+    assert "POST /" in {call.invoked.f for call in workload_calls(finished.recording)}
