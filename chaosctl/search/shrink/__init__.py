@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import Evidence
 from chaosctl.analysis.history.files.folder import safe_join, write_text
-from chaosctl.analysis.history.files.search_documents import ShrinkDocument
+from chaosctl.analysis.history.files.search_documents import Confirmation, ShrinkDocument
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
@@ -115,6 +115,9 @@ def write_file(result: ShrinkResult, results_folder: Path) -> Path:
 
 def as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
     """Return the document that `shrink --json` prints."""
+    confirmed = None
+    if result.confirmed is not None:
+        confirmed = Confirmation(failed=result.confirmed, runs=result.confirmation_runs)
     return {
         "experiment": result.experiment.name,
         "seed": result.experiment.seed or 0,
@@ -125,9 +128,7 @@ def as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:
         "runs": result.runs,
         "wall_s": result.wall_s,
         "is_cut_short": result.is_cut_short,
-        "confirmed": None
-        if result.confirmed is None
-        else {"failed": result.confirmed, "runs": result.confirmation_runs},
+        "confirmed": confirmed,
         "removed": result.removed,
         "lowered": {key: {"before": before, "after": after} for key, (before, after) in result.lowered.items()},
         "file": str(path),
