@@ -90,8 +90,10 @@ class BackendConnection:
             return
         with suppress(OSError):  # It is closed already.
             descriptor = self._connector.fileno(self._driver_connection)
-            with socket.socket(fileno=descriptor) as sock:
+            sock = socket.socket(fileno=descriptor)
+            try:
                 sock.shutdown(socket.SHUT_RDWR)
+            finally:
                 sock.detach()  # The driver owns the descriptor, and closes it.
 
     def close(self) -> None:

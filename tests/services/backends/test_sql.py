@@ -6,17 +6,19 @@ is a restart. A `gid` identifies a prepared transaction. All tests share one tab
 A durable event must reach the runner exactly if the change that it reports took effect.
 """
 
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from chaosctl.node.messages import RpcError
 from chaosctl.node.role import LockTimeout
-from chaosctl.services.backends.connection import ServerLink
+from chaosctl.services.backends.connection import BackendConnection, ServerLink
 from chaosctl.services.backends.dialect import StatementRejected, load_dialect
 from chaosctl.services.backends.sql import SqlDatabase
 from chaosctl.services.servers.postgresql import MAX_PREPARED_TRANSACTIONS
@@ -301,3 +303,13 @@ async def test_a_rejected_commit_reaches_the_role_as_an_rpc_error(server, role, 
         with pytest.raises(RpcError, match="the disk is full"):
             await write(node.database, "rejected-commit", 1)
         assert await read(node.database, "rejected-commit") is None
+
+
+@pytest.mark.trio
+async def test_abandoning_a_broken_connection_leaves_its_descriptor_to_the_driver():
+    with socket.socket() as unconnected:  # Its `shutdown` fails, as after a reset by the server.
+        connector = SimpleNamespace(connect=lambda: unconnected, fileno=socket.socket.fileno)
+        connection = BackendConnection(connector, trio.CapacityLimiter(1))
+        address = await connection.call(socket.socket.getsockname)
+        connection.abandon()
+        assert unconnected.getsockname() == address
