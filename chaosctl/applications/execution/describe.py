@@ -91,7 +91,8 @@ def _sources_of(effect: EffectQuery, harness: Harness) -> list[str]:
         return [mask_name(key.encode())]
     if effect.sql:
         words = set(re.findall(r"[\w.]+", effect.sql))
-        return sorted(harness.watcher.table_names() & words)
+        server = harness.application.queries.service_of(effect)  # With several servers, a table is named "db/orders".
+        return sorted(table for table in harness.watcher.table_names() if table.removeprefix(f"{server}/") in words)
     if effect.redis:  # A command without a key.
         return []
     stubs = [name for name, service in harness.reference.warm_up.services.items() if service.role == "stub"]

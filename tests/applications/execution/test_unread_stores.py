@@ -30,6 +30,22 @@ environment = { VAULT = "{vault:7}", NOTES = "{notes:7}" }
 """,
 )
 
+TWO_SERVERS = with_program(
+    Path(__file__).with_name("planted_stores.py"),
+    """name = "stores"
+settle = "1s"
+expect.effects.note = { sql = "SELECT notes::text FROM notes", service = "db" }
+workload.scenario = ["curl", "-fsX", "POST", "{url}/file"]
+[system.services]
+db = { kind = "postgresql" }
+archive = { kind = "postgresql" }
+[system.services.api]
+start = [PROGRAM, "api", "{port:80}", "{data}/points"]
+ready = "http://{listen:80}/"
+environment.DATABASE = "postgresql://app@{db:5432}/app"
+""",
+)
+
 
 def test_validate_warns_of_a_server_that_passes_nothing_on():
     Path("stores.toml").write_text(STORES)
@@ -66,3 +82,12 @@ def test_a_program_that_requires_tls_is_told_why_it_gets_none():
     require("postgresql")
     Path("stores.toml").write_text(f'system.environment.PGSSLMODE = "require"\n{STORES}')
     assert "offered no TLS" in run_chaosctl("explore", "stores.toml", "--workers=1").stderr
+
+
+@pytest.mark.conformance
+def test_an_effect_has_its_table_as_a_source_even_with_two_sql_servers():
+    require("postgresql")
+    Path("stores.toml").write_text(TWO_SERVERS)
+    result = explore("stores.toml", "--limit=1", "--workers=1")
+    (event,) = events_of(read_run(Path(result["folder"])).recording, WarmedUp)
+    assert event.warm_up.effects["note"].tables == ["db/notes"]
