@@ -39,14 +39,9 @@ class PlanInputs(msgspec.Struct, kw_only=True):
     """A digest of each file with code, by its path from the experiment's folder."""
     warm_up: WarmUp
 
-    def changed_names(self, settings: Mapping[str, str], experiment_file: Path) -> list[str]:
-        """Return the settings and the saved source files that are different now."""
-        keys = sorted({*self.settings, *settings})
-        changed = [key for key in keys if self.settings.get(key) != settings.get(key)]
-        for name, digest in self.sources.items():
-            if _file_digest(experiment_file.parent / name) != digest:
-                changed.append(name)
-        return changed
+    def changed_names(self, settings: Mapping[str, str], sources: Mapping[str, str]) -> list[str]:
+        """Return the settings and the source files that are new, changed or gone."""
+        return _changed_keys(self.settings, settings) + _changed_keys(self.sources, sources)
 
 
 def setting_digests(experiment: ApplicationExperiment, options: ExploreOptions) -> dict[str, str]:
@@ -73,6 +68,10 @@ def changes_between(old: WarmUp, new: WarmUp) -> Iterator[str]:
         # Work in the background varies between warm-ups, so requests that have some are not compared.
         if before.name in names and not (before.is_async or now.is_async):
             yield from _differences(before.name, _lasting_commits(old, before), _lasting_commits(new, now))
+
+
+def _changed_keys(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
+    return [key for key in sorted({*old, *new}) if old.get(key) != new.get(key)]
 
 
 def _differences(subject: str, old: list[str], new: list[str]) -> Iterator[str]:

@@ -95,6 +95,9 @@ def test_the_printed_command_goes_on_after_torn_lines_unless_something_has_chang
     Path("planted_till.py").write_text("")
     assert "planted_till.py differs" in refusal()
     write_till()
+    Path("migration.sql").write_text("DROP INDEX one_payment;")
+    assert "migration.sql differs" in refusal()
+    Path("migration.sql").unlink()
 
     for log in (LATEST / EVENTS_FILE, LATEST / HISTORY_FILE):
         log.write_bytes(log.read_bytes()[:-12])
