@@ -69,6 +69,8 @@ class GameSimulation:
         """How far the simulation must be ahead of the page, because a message that has not arrived would look lost."""
         self.recorder = Recorder.in_memory()
         self.status = RunStatus()
+        self.has_hit_limit = False
+        """Whether it has stopped at a limit, for example in a busy loop."""
         self._conductor: Conductor | None = None
 
     @property
@@ -204,9 +206,7 @@ class Simulated(Engine):
                 plan = observed(self.game.file.plan_until(duration_ns, tables), simulation.snapshot_log)
                 host_simulation_in_memory(simulation.run_load, plan, simulation.recorder, status)
         if not (status.complete or status.interrupted) and self._is_wanted(moves):
-            # The simulation has stopped at a limit, for example in a busy loop, so the game must end there. The report
-            # on the saved file will explain why.
-            self.max_length_ns = max(0, simulation.reached_ns - NS_PER_MS)
+            simulation.has_hit_limit = True
 
     def _make_forecast(self, moves: list[Move], now_ns: int) -> None:
         """Judge the game as if it ended at `now_ns`, and find the remedies with which its moves can be repeated."""
@@ -308,6 +308,8 @@ class Simulated(Engine):
             self.rows = newest.recorder.rows()
         if not (self.is_paused or self.waits_for):
             self._go_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
+        if newest.has_hit_limit and self._is_wanted(newest.moves) and self.now_ns >= newest.reached_ns - NS_PER_MS:
+            self.end()  # These moves lead no further. The report on the saved file will explain why.
         super().advance()
 
     def move(self, command: PlayerCommand) -> None:

@@ -23,8 +23,9 @@ from chaosctl.play.game import Game
 from chaosctl.play.moves import Action, MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.play.remedies import plan_of_costs, remedies_of, with_remedy
-from chaosctl.play.simulated import Simulated
+from chaosctl.play.simulated import GameSimulation, Simulated
 from chaosctl.reports.wording.formatting import span_text
+from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.conftest import IS_FULL
@@ -184,6 +185,30 @@ def test_a_simulation_that_begins_in_the_middle_of_a_move_still_catches_up(monke
         wait_for(lambda: engine.advance() or engine.forecast)  # Nothing is left to simulate.
         engine.move(PlayerCommand("crash", ["n1"]))
         go_to(engine, 30_100)
+
+
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_a_game_ends_at_a_busy_loop_unless_its_move_is_undone(monkeypatch, is_undone):
+    run_load = GameSimulation.run_load
+
+    def hit_limit():
+        raise SimulationLimitError("n1 never waited")
+
+    async def run_until_limit(simulation, conductor):
+        if simulation.moves:
+            conductor.clock.call_at(3 * NS_PER_S, hit_limit)
+        await run_load(simulation, conductor)
+
+    monkeypatch.setattr(GameSimulation, "run_load", run_until_limit)
+    with simulating("single") as engine:
+        go_to(engine, 2000)
+        engine.move(PlayerCommand("crash", ["n1"]))
+        wait_for_verdict(engine)
+        if is_undone:
+            engine.control(PlaybackControl("undo"))
+        engine.now_ns = 3 * NS_PER_S
+        engine.advance()
+        assert engine.is_over != is_undone
 
 
 def test_a_move_is_refused_until_a_client_was_served():
