@@ -1,6 +1,6 @@
 """What a search and an instance of the application say to each other.
 
-The search sends *orders* to the instance's stdin, which answers with *reports* on stdout. Each is one line of JSON:
+The search sends *orders* to the instance's stdin, and gets *reports* from its stdout. Each is one line of JSON:
 
     search                  instance
     Job               ->
