@@ -114,6 +114,7 @@ class TimeoutAdvice:
             needed_s = round(needed_factor * setting.local_default_s, 9) / 2
         # That estimate applies only to a slow network. On a local one, a timeout must merely outlast a round trip.
         is_below_need = setting.is_timeout and needed_factor > 1 and setting.value_s < needed_s
+        # `by_message_type` is the round trip of the slowest type of message, which a rule may delay more than the rest.
         return is_below_need or setting.expires_within(self._round_trips.by_message_type)
 
     def _timeout_problem(self) -> _TimingProblem | None:

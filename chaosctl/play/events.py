@@ -51,7 +51,7 @@ class FollowedEvents:
         self._names_before_faults: set[str] = set()
 
     def can_advance(self, rows: Rows, now_ns: int) -> bool:
-        """Return False if the player has rewound, or if a new simulation has changed the past, as few moves do."""
+        """Return False if the player has rewound, or if a new simulation has changed the past, which is rare."""
         count = self._followed_count
         has_same_past = rows.events is self._events or rows.events[:count] == self._events[:count]
         return has_same_past and now_ns >= self._now_ns
@@ -213,5 +213,6 @@ class DoubtTracker:
 def _cell_text(change: CellChange) -> str:
     if isinstance(change.value, str):
         return change.value
+    # Any other value is a Raft log, such as {"last": 9, "terms": [(1, 1), (6, 2)]}.
     _index, term = change.value["terms"][-1]
     return f"up to entry {change.value['last']} of term {term}"

@@ -47,6 +47,9 @@ class Successes(msgspec.Struct):
 class Health:
     """The state of every route.
 
+    `serving` is what the subject declares about which nodes serve. A program that declares nothing has
+    `MustServe.AS_BEFORE`, so only what has worked during the run must work again.
+
     A node that `is_removed` from its cluster need not serve, and the final reads ask another node in its place. A node
     `is_damaged` if a fault has damaged one of its files. It need not serve either, but the final reads still ask it,
     because any answer that it does give must be right.

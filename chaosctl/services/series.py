@@ -191,7 +191,9 @@ class _Runs:
         """
         assert run.folder is not None, "a run on processes has a folder"
         if any(check.result == "fail" for check in run.verdict.checks.values()):
-            steps = steps_of(run.plan.experiment.faults)[: _blamed_step(run)]  # With None, all steps stay.
+            steps = steps_of(run.plan.experiment.faults)
+            if (blamed_number := _blamed_step(run)) is not None:
+                steps = steps[:blamed_number]
             faults: list[FaultTable] = []
             for step in steps:
                 faults += step.faults
@@ -256,6 +258,7 @@ class _PointRuns:
         crashed_numbers = self.search.learn(run.recording, list(trials_by_case))
         self.runs.save_reproduction(run)
         if run.verdict.verdict == "fail":
+            # Each trial is one step of the run. It is a suspect only if its node did reach the point and crash.
             up_to_blamed = trials[: _blamed_step(run) or len(trials)]
             suspects = [trial for number, trial in enumerate(up_to_blamed, 1) if number in crashed_numbers]
             results = self.runs.sweep.results  # The last one is that of `run`.
@@ -277,7 +280,10 @@ class _PointRuns:
         return failed
 
     def _plan_of(self, chains: list[CrashChain], limit_s: float = math.inf) -> Plan:
-        settings = [_time_limit(max(MIN_RUN_S, limit_s // 1))] if limit_s < math.inf else []
+        settings = []
+        if limit_s < math.inf:
+            whole_seconds = limit_s // 1
+            settings.append(_time_limit(max(MIN_RUN_S, whole_seconds)))
         return _with_faults(self.runs.first_plan, faults_of(chains), self.runs.first_plan.seed, *settings)
 
 

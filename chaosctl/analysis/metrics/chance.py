@@ -69,6 +69,7 @@ def chance_of(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: Demand
         if len(comparable) < MIN_STREAKS:
             continue
         others = [gap.missed for gap in comparable.values() if gap is not streak.gap]
+        # The keys are the numbers of the gaps, and gap n follows the nth answer.
         share = _share_that_fails(others, answer_count=max(comparable) - min(comparable))
 
         degraded_homes = {call.home for call in chain(*others)}

@@ -124,11 +124,13 @@ def _longest_unseen_s(selection: Slice, sample_count: int, phases: Phases) -> fl
     """Return how long an outage could hide between two operations of a slice's kind, or None if it has all kinds.
 
     The upper bounds of outages come from the answers to all kinds, so they are too low for a kind that is rarely sent.
+    We allow IDLE_INTERVALS times the mean interval: with 20 writes in 10 s, that is 4 * 0.5 s.
     """
     if not selection.f:
         return None
     spans = phases.spans(FAULTS if selection.side else selection.phase)
-    return min(1, IDLE_INTERVALS / sample_count) * total_length_ns(spans) / NS_PER_S
+    unseen_share = min(1, IDLE_INTERVALS / sample_count)
+    return unseen_share * total_length_ns(spans) / NS_PER_S
 
 
 # Recoveries.

@@ -166,7 +166,11 @@ class _Distribution(NamedTuple):
 
 
 def _percentile(parts: Sequence[_Distribution], percent: float) -> float:
-    """Return the percentile of several distributions together, or infinity if all are empty."""
+    """Return the percentile of several distributions together, or infinity if all are empty.
+
+    That is the lowest latency up to which all parts together have `percent` of the weight. It may lie in any part, so
+    we search each for it, which spares us merging them.
+    """
 
     def weight_up_to(time_ns: float) -> float:
         return sum(part.weight_up_to(time_ns) for part in parts)

@@ -111,7 +111,11 @@ class OutageDetector:
     # When an outage began and ended.
 
     def _assumed_outage_in(self, gap: Gap) -> OutageEstimate:
-        """Return the start, the end and the bounds, on the assumption that the missed operations show an outage."""
+        """Return the start, the end and the bounds, on the assumption that the missed operations show an outage.
+
+        Say that the gap lasts from 1 s to 9 s, but clients asked only from 2 s to 4 s, and were refused at once. Then
+        `at_most` is the whole gap, and `at_least` about 2 s to 4 s. The estimate ends `_idle_ns` after the latter.
+        """
         demand = self._demand
         missed = _without_pause(gap.missed, self._idle_ns)
         start_ns = min(gap.end_ns, max(gap.start_ns, demand.attributed_time_ns(missed[0])))
@@ -186,10 +190,14 @@ class OutageDetector:
         count = 0
         for call in streak.calls:
             has_failed_or_hung = self._demand.is_unserved(call) or call.elapsed_ns > self._hung_above_ns(call)
-            if has_failed_or_hung and self._demand.attributed_time_ns(call) == call.due_ns:
+            if has_failed_or_hung and not self._was_caught_by_fault(call):
                 count += 1
         needed_count = 1 if chance <= STRAY_CHANCE else MIN_MISSED
         return count >= needed_count
+
+    def _was_caught_by_fault(self, call: Call) -> bool:
+        """Return whether a fault hit an operation under way, which then counts from the start of that fault."""
+        return self._demand.attributed_time_ns(call) != call.due_ns
 
     def _hung_above_ns(self, call: Call) -> int:
         return max(MIN_NOTABLE_NS, HUNG_FACTOR * self._demand.usual_latencies.latency_ns(call))

@@ -88,7 +88,7 @@ class Background:
         self.polls_by_node: defaultdict[str, set[MessageKind]] = defaultdict(set)
         """The calls that each node has repeated during the first watch."""
         self._was_idle_at_once = False
-        """Whether `watch_first` has met no late work."""
+        """Whether `watch_first` has met no *late work*, which goes on after its request has been answered."""
         self._harness = harness
         self._client = harness.client
         self._clock = harness.client.clock
@@ -223,7 +223,8 @@ class Background:
     def _longest_silence_in_work_ns(self) -> int:
         """Return the longest silence in the work that went on after the last answer to a client.
 
-        The first silence begins at the last commit, because a scenario that reads meanwhile does not end it.
+        Suppose that a request commits at 1 s, the scenario's last read is answered at 2 s, and a worker goes on at 4 s.
+        The read was no part of the work, so the silence counts from the commit, and is 3 s long.
         """
         activity = self._client.activity_since(0)
         # Only the messages to and from clients have no connection number.
@@ -260,4 +261,5 @@ def _has_settled(watches: list[IdleWatch]) -> bool:
 
 
 def _show_late_work(watches: list[IdleWatch]) -> bool:
+    """Return whether an earlier request was still at work. The background alone would change the same tables."""
     return any(each.has_work or each.changed_tables != watches[0].changed_tables for each in watches)

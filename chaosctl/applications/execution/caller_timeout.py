@@ -5,6 +5,10 @@ call that undoes the payment. Only then does the original call arrive.
 
 That reaction may also come much later, from a *sweeper*: a periodic job that looks for unfinished rows. So we stop
 before `recovery_timeout` only if no reaction is likely any more.
+
+Suppose that `orders` gives up, and that no known poll uses what the request has written. The request is then
+*unattended*, and a long silence shows that no reaction will come, so the hold has done its job. In other cases we may
+stop on a mere guess (`_is_reaction_unlikely`), and `HoldResult.not_outlasted` then says what we waited for in vain.
 """
 
 from itertools import dropwhile
@@ -62,7 +66,7 @@ class CallerTimeout:
         if self._is_overtaken():
             return True
         polled = self._harness.reference.warm_up.polled
-        is_unattended = self._has_given_up() and self._written().isdisjoint(polled)
+        is_unattended = self._has_given_up() and self._written_tables().isdisjoint(polled)
         if not is_unattended:
             self._unattended_since_ns = None
         elif self._unattended_since_ns is None:
@@ -112,18 +116,18 @@ class CallerTimeout:
         silence_ns = min(self._client.silence_ns(), self._clock.now_ns() - self._unattended_since_ns)
         # The warm-up may have missed a sweeper that polls rarely. If the request has written something that it could
         # find, we require a silence of twice the `settle` time, so that the poll can show up.
-        enough_ns = 2 * self._harness.application.settle_ns if self._written() else self._client.wait_limit_ns
+        enough_ns = 2 * self._harness.application.settle_ns if self._written_tables() else self._client.wait_limit_ns
         return silence_ns > enough_ns
 
     def _is_reaction_unlikely(self) -> bool:
         """Return whether to stop after `short_wait_ns`, although the hold has then outlasted nothing."""
         client = self._client
         wait_ns = short_wait_ns(self._timeout_ns)
-        if self._clock.now_ns() - self._held.time_ns <= wait_ns + NS_PER_S:
+        if self._clock.now_ns() - self._held.time_ns <= wait_ns + NS_PER_S:  # Outlast a timer of exactly `wait_ns`.
             return False
         if not self._has_given_up():
             return self._only_relays_for_absent_client()
-        written = self._written()
+        written = self._written_tables()
         recent = client.messages_since(self._clock.now_ns() - wait_ns)
         return client.silence_ns() > wait_ns and not any(may_sweep(each, written) for each in recent)
 
@@ -134,7 +138,7 @@ class CallerTimeout:
         replies = self._attempts.replies
         return len(commits_of_caller) == 1 and bool(replies) and not replies[0].response
 
-    def _written(self) -> set[str]:
+    def _written_tables(self) -> set[str]:
         return {name for each in self._client.activity_since(self._attempts.since_ns) for name in each.writes}
 
     def _hold_retry(self, message: LabelledMessage) -> None:

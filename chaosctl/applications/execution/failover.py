@@ -57,7 +57,7 @@ class _FailedReplica:
 
 @dataclass
 class Failover(ABC):
-    """Carries out the `table` of a trial. The caller uses the public methods in their order here."""
+    """Carries out the failover that a trial's TOML `table` describes. Call the public methods in order."""
 
     table: FailoverTrial
     trial: Trial
@@ -174,14 +174,15 @@ class _ActiveFailover(Failover):
         application = self._harness.application
         warm_up = self._harness.reference.warm_up
         assert self.absence, "the replica has failed"
-        calls = {(each.source, each.dest, each.label) for each in warm_up.request(self.trial.requests[0]).messages}
-        polls = self.replicas.idle_calls[self._service].only_active
+        request = warm_up.request(self.trial.requests[0])
+        usual_calls = {(each.source, each.dest, each.label) for each in request.messages}
+        leader_polls = self.replicas.idle_calls[self._service].only_active
 
         def first_sign_ns() -> int | None:
             for each in client.messages_since(held.time_ns):
                 if each.source in self._nodes and each.source != failed.node and not each.is_answer:
                     is_work = (each.writes or each.commits) and not client.is_background(each)
-                    if client.kind_of(each) in polls or (is_work and client.kind_of(each) in calls):
+                    if client.kind_of(each) in leader_polls or (is_work and client.kind_of(each) in usual_calls):
                         return each.time_ns
             return None
 
@@ -193,7 +194,8 @@ class _ActiveFailover(Failover):
             self.absence = replace(self.absence, takeover_s=(sign_ns - held.time_ns) / NS_PER_S)
         else:
             self.futile_waits.add(wait_key)
-            left_s = self._harness.watcher.latest_time_s(warm_up.services[self._service].leases) - time.time()
+            lease_end_s = self._harness.watcher.latest_time_s(warm_up.services[self._service].leases)
+            left_s = lease_end_s - time.time()
             if left_s > 0:
                 away_s = (self._clock.now_ns() - failed.failed_ns) / NS_PER_S
                 self.absence = replace(self.absence, lease_s=left_s + away_s)

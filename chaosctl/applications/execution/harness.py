@@ -93,9 +93,10 @@ class WaitingIterations(NamedTuple):
     async def finish(self, replies: Sequence[Reply], *, may_work_be_slow: bool = False) -> FailedScenario | None:
         """Give the scenarios these replies, and let them run to their end (`Playback.finish`)."""
         sent = [SentStep(*parts) for parts in zip(self.steps, self.requests, replies, strict=True)]
-        has_two_users = len(self.playbacks) > 1
-        in_order_of_scenario = sorted(sent, key=lambda each: each.step.number)
-        sent_by_user = [[each] for each in sent] if has_two_users else [in_order_of_scenario]
+        if len(self.playbacks) > 1:  # Each user has sent one request.
+            sent_by_user = [[each] for each in sent]
+        else:  # One user has sent all requests, and expects the replies in the order of the scenario.
+            sent_by_user = [sorted(sent, key=lambda each: each.step.number)]
         for playback, (first, *others) in zip(self.playbacks, sent_by_user, strict=True):
             first.request.respond(first.reply.response)
             # If the same step was sent twice, the scenario gets only the first reply.
@@ -254,6 +255,7 @@ class Harness:
             is_in_order = order.follows_scenario and not is_second_of_its_user
             await self._wait_for_messages(step, order.steps, sent_ns, is_in_order=is_in_order)
             readings.append(await self.read_run(replies, since_ns))
+        # Each reading counts from `since_ns`, so the last one has the changes of all requests.
         return readings[-1]._replace(first_changes=readings[0].changes if order.has_different_steps else [])
 
     async def begin_run(self, requests: list[ScenarioRequest]) -> int:

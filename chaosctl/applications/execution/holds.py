@@ -62,6 +62,7 @@ class Hold:
     # During the hold.
 
     async def wait_until(self, has_happened: Callable[[], bool], held: LabelledMessage) -> bool:
+        """Wait for an event until `recovery_timeout` after `held` was sent, and return whether it has happened."""
         # The margin lets a timer pass that is exactly as long as `recovery_timeout`.
         left_ns = held.time_ns + self._timeout_ns + NS_PER_S - self._clock.now_ns()
         await self._clock.wait_while(lambda: not has_happened(), timeout_ns=left_ns)
@@ -109,18 +110,18 @@ class Hold:
     async def wait_for_answers(self, result: HoldResult) -> HoldResult:
         """Wait until the calls that were held have done their work. Nobody else waits for them any more."""
         client = self._client
-        calls = {(each.connection, each.exchange) for each in self.messages() if not each.is_answer}
+        held_calls = {(each.connection, each.exchange) for each in self.messages() if not each.is_answer}
 
         def is_unanswered() -> bool:
             # All messages of a transaction share one exchange number, so skip the answers from before the hold.
             later = dropwhile(lambda each: not each.hold, client.messages_since(self._since_ns))
-            answers = (each for each in later if each.is_answer)
-            return not calls <= {(each.connection, each.exchange) for each in answers}
+            answered_calls = {(each.connection, each.exchange) for each in later if each.is_answer}
+            return bool(held_calls - answered_calls)
 
         await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
-        if calls and not self.messages()[0].is_delivered:
+        if held_calls and not self.messages()[0].is_delivered:
             return replace(result, not_outlasted="its connection had ended, so it could not be delivered")
-        if self.trial.until == "timer" and not calls:
+        if self.trial.until == "timer" and not held_calls:
             # We have held the answer with which a thread has claimed a job.
             # The rows look final if another thread has done the job, so give the held thread time to repeat it.
             await self._clock.sleep(self._harness.work_pause_ns)

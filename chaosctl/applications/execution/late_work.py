@@ -35,7 +35,7 @@ class _Look(NamedTuple):
     outcome: Waiting
     """What the trial records if this look is the last."""
     key: str = ""
-    """The name of this wait among the futile waits."""
+    """The name of this wait among the futile waits. It is *cut short* if an earlier trial has made it in vain."""
     is_over: bool = False
 
 

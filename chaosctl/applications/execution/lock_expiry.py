@@ -86,10 +86,10 @@ class LockExpiry:
             return False
         kind_of = self._client.kind_of
         seen = set(map(kind_of, [*self._hold.messages(), *after_release]))
-        changes = [each for each in after_release if each.commits and not each.is_answer]
-        is_taken_back = any(kind_of(each) not in self._step.commits for each in changes)
+        commits = [each for each in after_release if each.commits and not each.is_answer]
+        has_unusual_commit = any(kind_of(each) not in self._step.commits for each in commits)
         is_complete = all((each.source, each.dest, each.label) in seen for each in work)
-        return is_complete and not is_taken_back
+        return is_complete and not has_unusual_commit
 
     def _work_under(self, lock: KnownLock) -> list[UsualMessage]:
         """Return the usual messages from the held write on that belong to a transaction which commits.
@@ -98,13 +98,14 @@ class LockExpiry:
         """
         trigger = self._hold.trial.fault.trigger
         assert trigger, "a held message has fired the trigger"
+        # In a reference run, the held write is the nth message with its label on its link.
         held_place = *self._client.kind_of(self._hold.messages()[0]), trigger.nth
         rest = list(
             dropwhile(lambda each: (each.source, each.dest, each.label, each.nth) != held_place, self._request.messages)
         )
         if not rest:
             return []
-        held_exchange = rest[0].exchange
+        held_exchange = rest[0].exchange  # All messages of a transaction share this number.
         releases = {each.exchange for each in rest if lock.name in each.writes} - {held_exchange}
         committing = {each.exchange for each in rest if each.commits and each.caller != CLIENTS} - releases
         return [each for each in rest if each.exchange in committing]

@@ -99,7 +99,11 @@ async def find_lock(
 
 
 def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
-    """Return the tables and keys of job queues. A lease there is no lock, because it keeps no other request out."""
+    """Return the tables and keys of job queues. A lease there is no lock, because it keeps no other request out.
+
+    If the request leaves work for later, whatever the idle application polls counts as a queue. So does whatever a
+    message writes together with such a table or key.
+    """
     polled = set(warm_up.polled if request.is_async else ())
     queues = set(polled)
     for message in request.messages:
@@ -148,16 +152,19 @@ async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -
     """
     client, watcher = harness.client, harness.watcher
     # We recognize a write as the nth message with its label on its link.
-    places = [(each.source, each.dest, each.label, each.nth) for each, _, _ in writes]
+    messages = [write.message for write in writes]
+    places = [(each.source, each.dest, each.label, each.nth) for each in messages]
     readings: dict[int, _Reading] = {}
     written_s: dict[str, float] = {}
     counts: Counter[object] = Counter()
     turn = trio.Lock()
 
-    async def read(message: LabelledMessage, position: int, so_far_s: dict[str, float]) -> None:
+    async def read(message: LabelledMessage, position: int, written_before_s: dict[str, float]) -> None:
         with client.pausing(message):
             async with turn:
-                readings[position] = _Reading(await watcher.read(), watcher.new_times_s(), time.time(), so_far_s)
+                readings[position] = _Reading(
+                    await watcher.read(), watcher.new_times_s(), time.time(), written_before_s
+                )
 
     def pause_if_wanted(message: LabelledMessage) -> None:
         if not client.is_background(message):
@@ -193,6 +200,7 @@ def _lock_among(names: set[str], during: _Reading, end: _Reading) -> KnownLock |
         lock = KnownLock(name=name, lasts_s=round(time_s - taken_s, 1) if is_expiry else 0)
 
         final_time_s = end.times_s.get((table, path))
+        # A program releases a lock by deleting it, by clearing its holder, or by changing its expiry.
         if final_time_s is None or _is_holder_cleared(table, during, end, has_expiry=is_expiry):
             return lock
         if lock.lasts_s and _is_expiry_over(time_s, final_time_s, end):

@@ -38,6 +38,7 @@ class _DuringHold(NamedTuple):
     of_second: list[LabelledMessage]
     """The messages from then on."""
     has_overtaken: bool
+    """Whether the second request made progress while the first was held."""
     released_ns: int
     result: HoldResult
 
@@ -81,6 +82,7 @@ class RaceRun:
         )
 
     async def _send_both(self) -> _DuringHold:
+        """Hold the first request, run the second, and release the first. Without a hold, the second is not sent."""
         hold, fault, replies = self._hold, self._hold.fault, self._reply_by_position
         result = HoldResult()
         async with trio.open_nursery() as nursery:
@@ -101,7 +103,8 @@ class RaceRun:
             if fault.has_struck:
                 nursery.start_soon(self._send, SECOND)
                 await self._wait_for_second(second_sent_ns)
-                if hold.trial.until and not result.not_outlasted:
+                is_long_hold = hold.trial.until and not result.not_outlasted  # See the table in `holds.py`.
+                if is_long_hold:
                     await self._wait_for_all_work_of_second(second_sent_ns)
                 if self._lock_expiry and result.expired_lock:
                     result = self._lock_expiry.confirm(self._attempts.steps[SECOND], second_sent_ns)

@@ -14,7 +14,7 @@ from chaosctl.applications.records.trials import InDoubt, RecoveryResult, Trial
 from chaosctl.runner.recovery import Recovery
 
 STUCK = "stuck"
-"""Among the futile waits: probes have failed for the whole time."""
+"""The key in `FutileWaits` which says that probes have failed for a whole wait, so later trials wait only briefly."""
 
 
 class _LastFault(NamedTuple):
@@ -33,7 +33,7 @@ class RecoveryCheck:
     is_broken: bool = False
     """Whether even a restart did not repair the application."""
     _last_fault: _LastFault | None = None
-    """The fault that the running programs have met in the latest trial."""
+    """The fault of the latest trial. `note_restart` clears it, because the new programs have not met that fault."""
     _probe_run: ObservedRun | None = None
 
     async def renew_if_silenced(self) -> None:
@@ -59,7 +59,7 @@ class RecoveryCheck:
         return self._last_fault is None
 
     def take_probe_run(self) -> ObservedRun | None:
-        """Return the `ProbeResult.observed_run` of this trial's last probes, but only once."""
+        """Return, only once, the probe that repeated this trial's request, if it passed and its changes were read."""
         run = self._probe_run
         self._probe_run = None
         return run
@@ -93,7 +93,10 @@ class RecoveryCheck:
         await Probes(self.harness, None, self.say).let_backlog_drain()
 
     async def _end_branches(self, known: InDoubt | None, futile_waits: FutileWaits) -> InDoubt | None:
-        """Leave no prepared branch to the next trial, and return those that the application did not end."""
+        """Roll back the prepared branches of two-phase commits that the application does not end, and return them.
+
+        If such branches are already `known`, the application has had its time, so we do not wait for it again.
+        """
         branches = self.harness.branches
         in_doubt = known or await branches.wait(futile_waits)
         if not await branches.clean_up(in_doubt):  # MariaDB keeps a branch for its connection until that is closed.

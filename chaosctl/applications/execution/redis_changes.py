@@ -74,17 +74,19 @@ class RedisServer:
         """Return the change of a Redis key. An expiry that only moves on with the clock is no change."""
         row = new or old or {}
         expires_s = float(str(row["expires"]))
-        old_s = float(str(old["expires"])) if old else expires_s
-        is_renewed = old_s and -1 < expires_s - old_s < LONG_STEP_S  # Rounding may move it back by up to a second.
+        old_expires_s = float(str(old["expires"])) if old else expires_s
+        moved_s = expires_s - old_expires_s
+        is_renewed = old_expires_s != 0 and -1 < moved_s < LONG_STEP_S  # Rounding may move it back by up to a second.
         if old:  # If the key was only renewed, both versions get the new expiry, so that they do not differ in it.
-            old = {**old, "expires": _expiry(expires_s if is_renewed else old_s)}
+            old = {**old, "expires": _expiry(expires_s if is_renewed else old_expires_s)}
         if new:
             new = {**new, "expires": _expiry(expires_s)}
         change = change_of(flattener, "redis", self._key_name(row, flattener), old, new)
         if change:
             change.expires = bool(expires_s)
+            # `now_s` is when the request began, so a long trial may have passed FLEETING_S already.
             soon_s = max(flattener.now_s + FLEETING_S, time.time())
-            change.is_fleeting = 0 < old_s < soon_s and 0 < expires_s < soon_s
+            change.is_fleeting = 0 < old_expires_s < soon_s and 0 < expires_s < soon_s
             change.cells.pop("key", None)  # The name is in `change.table` already.
         return change
 

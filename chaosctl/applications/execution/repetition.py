@@ -65,8 +65,9 @@ class TrialRepeater:
         not count. But that wait is among the `futile_waits` by now. So if a second run waits for the same work, its
         wait is cut short, and the scenario gets its answer sooner.
         """
-        is_final = not (trial.waiting.pending or trial.is_cut_short or trial.outage)
-        if not (trial.scenario.has_timed_out and is_final and self.looks_wrong(trial)):
+        if trial.waiting.pending or trial.is_cut_short or trial.outage:  # Its result is not final.
+            return trial
+        if not trial.scenario.has_timed_out or not self.looks_wrong(trial):
             return trial
         again = await self._runner.run(planned, futile_waits)
         if again.outage or again.in_doubt:

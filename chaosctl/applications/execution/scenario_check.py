@@ -49,7 +49,8 @@ class ScenarioCheck:
         if is_known_to_fail_anyway:
             return ScenarioResult(fails_if_repeated=trial.is_retried)
         may_work_be_slow = trial.may_break_something and not trial.waiting.pending
-        failure = await iterations.finish(replies[-len(iterations.steps) :], may_work_be_slow=may_work_be_slow)
+        last_replies = replies[-len(iterations.steps) :]  # One per step, without the attempts before a retry.
+        failure = await iterations.finish(last_replies, may_work_be_slow=may_work_be_slow)
         output = None
         if failure is not None:
             runs = self.harness.reference.runs_of(trial.requests[:1])
@@ -119,17 +120,18 @@ class ScenarioCheck:
 
         A race may rightly end like either order, but the scenario may not expect its own request to come second.
         """
-        # The orders to try: False sends the steps as they are listed, and True sends the second step first.
-        is_overtaken = [False]
+        # The two orders, as values of `is_overtaken`.
+        as_listed, swapped = False, True
+        orders_to_try = [as_listed]
         if trial.race == "together" and any(step.is_safe for step in steps):
             # If one request is a read, only the scenario's own order matters, because `Playback.finish` sends a read
             # again that was sent too early.
-            is_overtaken = [steps[0].number > steps[1].number]
+            orders_to_try = [swapped if steps[0].number > steps[1].number else as_listed]
         elif trial.race == "together" or (trial.race and trial.answers[0].status == trial.answers[1].status):
             # Two different requests may end in either order. So may two alike, if their statuses show no winner.
-            is_overtaken.append(True)
+            orders_to_try = [as_listed, swapped]
         order = SerialOrder(steps, trial.race)
-        return all([await self.harness.passes_scenario(order, is_overtaken=each) for each in is_overtaken])
+        return all([await self.harness.passes_scenario(order, is_overtaken=each) for each in orders_to_try])
 
 
 def reports_unfinished_work(answer: Answer, runs: Sequence[ReferenceRun], redactor: Redactor) -> bool:

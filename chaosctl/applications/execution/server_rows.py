@@ -15,6 +15,7 @@ from chaosctl.applications.reference.cells import Flattener, Row
 from chaosctl.services.servers.tables import TableRows, TablesReading
 
 MAX_CHANGES = 5000
+"""The most rows that callers take from `ServerRows.changed`."""
 
 _Parts = dict[tuple[str, int], list[tuple[str, list[object]]]]
 """The rows with their keys, by table and number of the part."""
@@ -72,6 +73,7 @@ class ServerRows:
         return counts
 
     def with_tables(self) -> Iterator[tuple[str, Row]]:
+        """Yield every row of the last reading, with the name of its table."""
         for (table, _number), rows in self._parts.items():
             for _key, values in rows:
                 yield table, self._row(table, values)

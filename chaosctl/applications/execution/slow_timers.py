@@ -64,8 +64,8 @@ class SlowTimers:
         watch = await self._watch_one_period(seen_once, since_ns)
         ticks = seen_once.intersection(self._possible_ticks(watch.messages))
 
-        # A timer may do a request's work, as one that ships paid orders does. So trials go on waiting for a tick that
-        # writes a table which requests change, and the last watch did not.
+        # A timer may do a request's work, as one that ships paid orders does. Its UPDATE of `orders` changes rows
+        # after a request, and none during a watch. Such a tick does not become background, so trials still wait for it.
         changed_by_requests = set().union(*map(_tables_of_every_run, runs_by_step))
         only_by_requests = changed_by_requests - {change.table for change in watch.changes}
         unrelated_ticks = {kind for kind in ticks if not tables_among(only_by_requests, tables_by_tick[kind])}

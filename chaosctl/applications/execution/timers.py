@@ -167,6 +167,7 @@ class TimerWatch:
         if has_other_timer or any(map(self._may_call_back, self._before.committed_calls)):
             return False
         last_by_connection = {each.connection: each for each in later}
+        # If the last message on a connection goes to the server, no answer has followed it.
         unanswered = [each for each in last_by_connection.values() if each.dest == self._server]
         blocked = [each for each in unanswered if each.time_ns < due_ns]
         return any(self._before.locked_tables & (each.reads | each.writes) for each in blocked)
@@ -204,8 +205,9 @@ class TimerWatch:
         is_sweeper_in_sight = any(may_sweep(each, self._before.visible_tables) for each in later)
         if is_sweeper_in_sight or any(map(self._may_call_back, self._before.committed_calls)):
             return timeout_ns + NS_PER_S
-        if not later and not self._before.visible_tables.isdisjoint(harness.reference.warm_up.polled):
-            return harness.work_pause_ns + 2 * NEXT_ROUND_NS  # The only loop that polls is the one that is held.
+        is_usually_polled = not self._before.visible_tables.isdisjoint(harness.reference.warm_up.polled)
+        if is_usually_polled and not later:  # The polls have stopped, so the only loop that polls is the held one.
+            return harness.work_pause_ns + 2 * NEXT_ROUND_NS
         return short_wait_ns(timeout_ns) + NS_PER_S
 
     def _may_call_back(self, call: LabelledMessage) -> bool:

@@ -93,8 +93,12 @@ def _encoded_login(header: str) -> str:
 def values_before(transcript: Transcript, later: int) -> dict[MessageField, str]:
     """Return each field of the requests and answers before step `later`, and also each single word of those fields.
 
-    A scenario may use only a part of a field. So "/orders/A-17" also gives the words "orders" and "A-17" at level 0,
-    and "orders", "A" and "17" at level 1. The names of fields only have to be the same in each iteration.
+    A scenario may use only a part of a field. So "/orders/A-17" is also split, at level 0 by delimiters and at level 1
+    by all punctuation. The names only have to be the same in each iteration:
+
+        location#1[0.1]    "A-17"            the word at level 0 and position 1
+        location#1[1.2]    "17"
+        location#1         "/orders/A-17"    the first field of its message with the name "location"
 
     The result is in the order of the messages, and each whole field follows its words.
     """
@@ -103,13 +107,8 @@ def values_before(transcript: Transcript, later: int) -> dict[MessageField, str]
     fields |= {
         MessageField(0, is_answer=False, name=f"{name} address"): at for name, at in transcript.addresses.items()
     }
-    for step, (_request, response) in transcript.exchanges.items():
-        if response:
-            head = [(name.decode("latin-1"), value) for name, value in response.headers.items() if name != b"date"]
-            head += [(cookie.partition("=")[0], cookie.partition(";")[0]) for cookie in response.cookies]
-            fields |= {
-                MessageField(step, is_answer=True, name=name): value for name, value in _fields(head, response.body)
-            }
+    fields |= _received_fields(transcript)
+
     values = {}
     earlier = [field for field in fields if field.step < later]
     for field in sorted(earlier, key=lambda each: (each.step, each.is_answer)):
@@ -129,6 +128,18 @@ def _sent_fields(transcript: Transcript) -> dict[MessageField, str]:
         head += parse_qsl(query)
         head += [(name, _decoded_login(value)) for name, value in request.headers.items()]
         fields |= {MessageField(step, is_answer=False, name=name): value for name, value in _fields(head, request.body)}
+    return fields
+
+
+def _received_fields(transcript: Transcript) -> dict[MessageField, str]:
+    fields: dict[MessageField, str] = {}
+    for step, (_request, response) in transcript.exchanges.items():
+        if not response:
+            continue
+        head = [(name.decode("latin-1"), value) for name, value in response.headers.items() if name != b"date"]
+        # "sid=7; Path=/" gives ("sid", "sid=7"), whose value is what a client sends back.
+        head += [(cookie.partition("=")[0], cookie.partition(";")[0]) for cookie in response.cookies]
+        fields |= {MessageField(step, is_answer=True, name=name): value for name, value in _fields(head, response.body)}
     return fields
 
 

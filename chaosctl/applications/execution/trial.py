@@ -99,6 +99,7 @@ class TrialRunner:
                 attempts = Attempts(harness, iterations)
                 observed = await self._observe(planned, attempts, futile_waits)
                 advice = next_step(observed, harness.reference)
+                # The oracle asks for more reference runs when the trial looks wrong beside those that it has.
                 has_symptom = isinstance(advice, SampleAgain)
                 if observed.waiting.pending or has_symptom:
                     await harness.backlog.reset()  # The next trial must not wait for what this one has left.

@@ -23,7 +23,11 @@ from chaosctl.faults.network.labelled import LabelledMessage, common_label
 
 
 class WorkLearner:
-    """Fills in the work of steps. `kinds_in_discovery` are the messages from before the first reference run."""
+    """Fills in the work of steps.
+
+    `kinds_in_discovery` are the messages from before the first reference run. By then, the scenario has already run in
+    order to discover its steps, so they include what each step causes.
+    """
 
     def __init__(self, harness: Harness, kinds_in_discovery: set[MessageKind]) -> None:
         self._harness = harness

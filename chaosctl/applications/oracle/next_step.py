@@ -111,6 +111,7 @@ def _new_statuses(analysis: TrialAnalysis) -> list[tuple[str, str]]:
 
     Such an abort may not be over, because we cannot tell "cancelling" from "cancelled".
     """
+    # `closest` compares the trial with the correct ending that it resembles most.
     abort = analysis.closest.abort if analysis.closest else None
     return sorted(abort.new_statuses) if abort else []
 
@@ -207,7 +208,8 @@ def _is_undone(analysis: TrialAnalysis) -> bool:
     if closest is None or closest.abort is None:
         return False
     may_be_either_request = bool(analysis.trial.race) and not any(analysis.has_failed)
-    return closest.ending is not Ending.ONE_UNDONE or may_be_either_request
+    is_other_attempt_done = closest.ending is Ending.ONE_UNDONE
+    return not is_other_attempt_done or may_be_either_request
 
 
 def _what_differs(symptoms: list[Symptom]) -> Literal["rows", "traits", "answers"] | None:

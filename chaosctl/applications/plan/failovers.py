@@ -22,7 +22,7 @@ def failover_trials(warm_up: WarmUp, requests: list[RequestMessages]) -> Iterato
         yield from (_failover(request, "pause", point) for request, point in places)
         if service.may_have_leader:
             yield from _overtaken_leaders(name, requests)
-        if places:
+        if places:  # Each place has got a pause. The other failures strike only at the first.
             request, point = places[0]
             yield from (_failover(request, by, point) for by in _FAILURES if by != "pause")
             if service.may_have_leader:
@@ -66,7 +66,11 @@ def _overtaken_leaders(program: str, requests: list[RequestMessages]) -> list[Pl
     for request in reversed(requests):
         for point in _failover_points(request, program)[:MAX_PAUSES]:
             by_point[str(point)].append(_overtaken_leader(request, point))
-    return [max(trials, key=lambda each: each.fault.race == "together") for trials in by_point.values()]
+    chosen = []
+    for trials in by_point.values():
+        with_another_request = (trial for trial in trials if trial.fault.race == "together")
+        chosen.append(next(with_another_request, trials[0]))
+    return chosen
 
 
 def _failover(request: RequestMessages, by: Failure, message: UsualMessage, *, standby: bool = False) -> PlannedTrial:
@@ -103,7 +107,8 @@ def _before_transaction(request: RequestMessages, point: UsualMessage) -> UsualM
     """
     earlier = [each for each in request.before(point) if request.program_of(each) == point.source]
     inside = [each for each in earlier if each.exchange == point.exchange]
-    # A commit here is its whole transaction. The delivery of a job counts as a read.
+    # A point is the first write of its transaction, so one that commits, such as an INSERT without BEGIN, is all of it.
+    # The delivery of a job counts as a read.
     if point.commits or any(each.reads or each.is_delivery for each in inside):
         return point
     if inside:

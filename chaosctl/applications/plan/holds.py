@@ -13,6 +13,8 @@ call, that call is usually held in only one of them.
 For example, an API commits a "pending" order, and then its payment. While we hold the payment, a periodic job may find
 the unfinished order, and cancel it. Such a job is a *sweeper*. In a *check-back*, a service that was told of a coming
 transaction asks what has become of it.
+
+A program with replicas needs fewer holds, because it also gets *failovers*: trials that pause a replica in its work.
 """
 
 from collections.abc import Iterator, Sequence
@@ -149,7 +151,9 @@ def _is_announced(commit: UsualMessage, calls: list[UsualMessage], request: Know
     position = request.messages.index
     before = {each.dest for each in calls if position(each) < position(commit)}
     after = {each.dest for each in calls if position(each) > position(commit)}
-    return any(callee in after or (callee, commit.source) in warm_up.links for callee in before)
+    is_told_outcome = not before.isdisjoint(after)
+    may_check_back = any((callee, commit.source) in warm_up.links for callee in before)
+    return is_told_outcome or may_check_back
 
 
 def _check_back_holds(announced: list[_Transaction], request: KnownRequest, warm_up: WarmUp) -> Iterator[LongHold]:
@@ -271,8 +275,10 @@ def _after_prepare(request: KnownRequest, warm_up: WarmUp) -> list[LongHold]:
     """Return a hold of the commit after the first prepared branch, if a program polls, and so may run a recovery."""
     if not warm_up.polls:
         return []
-    pairs = pairwise(_commits(request))
-    return [LongHold(request, after, "recovery") for before, after in pairs if before.is_prepare][:1]
+    for before, after in pairwise(_commits(request)):
+        if before.is_prepare:
+            return [LongHold(request, after, "recovery")]
+    return []
 
 
 def _inserts(request: KnownRequest, warm_up: WarmUp) -> Iterator[LongRace]:

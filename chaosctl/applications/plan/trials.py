@@ -108,11 +108,13 @@ def _trials_by_request(requests: list[RequestMessages]) -> tuple[list[list[Plann
     known_requests, known_pairs = set(), set()
     for request in requests:
         trials = []
-        # A scenario may send the same request in several steps. Only its neighbours differ then.
+        # A scenario may send the same request in several steps. These differ only in their *neighbours*: the next
+        # requests that touch the same data, with which we race them.
         if request.identity not in known_requests:
             known_requests.add(request.identity)
             trials += [*faults_beside(request, requests), *races_with_itself(request)]
-        # The distance counts too: of several buyers, only the one just before the first refusal takes the last item.
+        # The same pair is raced again at another distance. In "buy, buy, refused buy", both purchases have the refused
+        # one as a neighbour, but only the nearer one competes with it for the last item.
         for distance, other in enumerate(request.neighbours()):
             pair = request.identity, other.identity, distance
             if pair in known_pairs:
@@ -130,7 +132,8 @@ def _trials_by_request(requests: list[RequestMessages]) -> tuple[list[list[Plann
 def _with_long_holds(warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]) -> list[PlannedTrial]:
     """Return the plan with the holds that have `until`.
 
-    Each replaces a fixed delay of its message, except for a race, which may end up not injected.
+    A plain hold makes a fixed delay of the same message needless, so we drop that delay. A hold with a race may end up
+    not injected, so there the delay stays.
     """
     chosen = long_holds(warm_up, [request.known for request in requests])
     holds = [_trial_for(warm_up, hold) for hold in chosen]
@@ -227,7 +230,8 @@ def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
     by_name = {trial.name: trial for trial in trials}
     by_kind: defaultdict[_Kind, list[PlannedTrial]] = defaultdict(list)
     for trial in by_name.values():
-        # A pause with a race stays behind the plain pauses, whose findings are easier to read.
+        # A failover may have a `race` too, but does not count as one here. It thus stays behind the plain failovers,
+        # whose findings are easier to read.
         is_race = isinstance(trial.fault, RaceTrial)
         has_other_request = is_race and trial.fault.race == "together"
         by_kind[_Kind(trial.fault.injected().kind, trial.fault.is_reset, is_race, has_other_request)].append(trial)

@@ -233,7 +233,7 @@ class WarmUp(Record, kw_only=True):
     idle_stamped: list[str] = []
     """The tables in which the idle application only sets a time to now, which makes no `Change`."""
     process_names: list[ProcessName] = []
-    """Where rows name a process, as proven after the warm-up by other instances or by runs that are no reference."""
+    """Only those that the reference runs do not show. They are added later, as when another instance finds one."""
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
     """The tables that chaosctl reads."""

@@ -166,13 +166,15 @@ class RequestScope:
         self._shared_kinds: set[Kind] = set()
         """The kinds of foreign changes that every reference run of one of these requests has.
 
-        Such a row is shared by all requests, so a change to it counts as the request's own work.
+        Such a row is shared by all requests, so a change to it counts as the request's own work. For example, each
+        purchase may update a total that still has the ID of the first purchase.
         """
         self._harmless_foreign_changes = _foreign(changes)
         """The changes to rows of earlier requests that were seen without a fault."""
-        # A foreign change that comes only in some runs is tied to no request, so we learn those from all requests.
-        for name in {run.requests[0] for run in reference.runs} | requests:
+        all_requests = {run.requests[0] for run in reference.runs} | requests
+        for name in all_requests:
             kinds_in_every_run, occasional_changes = _split_foreign_by_regularity(reference.runs_of([name]))
+            # What comes only in some runs of a request is not tied to it, and so may come during our requests too.
             self._harmless_foreign_changes += occasional_changes
             if name in requests:
                 self._shared_kinds |= kinds_in_every_run
@@ -214,7 +216,7 @@ class RequestScope:
         return kept
 
     def own_with_traits(self, changes: Sequence[Change]) -> list[Change]:
-        """Return the `own` changes, and also the rows in which only a trait has changed."""
+        """Return the `own` changes, and also the rows in which only a trait (`row_traits.py`) has changed."""
         rows = self._reference.without_ignored(each for each in changes if each.has_only_traits and not each.is_foreign)
         return self.own(changes) + [row for row in rows if not self.why_left_out(row)]
 

@@ -138,6 +138,7 @@ class DataComparison:
 
     def __init__(self, all_series: Sequence[Series], process_names: ProcessNames) -> None:
         self._process_names = process_names
+        # We group the runs twice, because `without_clock` must first learn from the raw runs which times to keep.
         self._times_with_fixed_step = _GroupedRuns(all_series).times_with_fixed_step()
         self._runs = _GroupedRuns([[self.without_clock(run) for run in series] for series in all_series])
 

@@ -60,10 +60,10 @@ def by_months(old: Cell, new: Cell) -> int | None:
 
 
 class KnownTimes:
-    """The times in the reference runs, against which other times are projected.
+    """Rounds a time to one that the reference runs have written, because two requests hardly ever write the same.
 
-    Two requests hardly ever write exactly the same time. So if a time or a step is close to one that a reference run
-    has, these projections return the value of the reference run, and the two compare as equal.
+    If a reference run has moved an expiry by 3600 s and a trial by 3602 s, `by_step` returns 3600 for both, and so they
+    compare as equal. `by_value` does the same for the new time itself.
     """
 
     def __init__(self, cells_by_run: Sequence[Sequence[Pair]]) -> None:
@@ -95,7 +95,7 @@ class KnownTimes:
         if not isinstance(new, Moment):
             return new
         for known in self._dates:
-            if known.at_s == new.at_s or _is_same_date_a_day_later(known, new):
+            if known.at_s == new.at_s or _is_shifted_by_midnight(known, new):
                 return known
         for known in self._relative_times:
             if known.at_s == new.at_s or abs(known.ahead_s - new.ahead_s) < TOLERANCE_S:
@@ -121,8 +121,8 @@ def _fixed_times(cells_by_run: Sequence[Sequence[Pair]]) -> set[float]:
     return fixed
 
 
-def _is_same_date_a_day_later(known: Moment, new: Moment) -> bool:
-    """Return whether midnight in UTC has come between two requests that write a date such as "today"."""
+def _is_shifted_by_midnight(known: Moment, new: Moment) -> bool:
+    """Return whether both dates may mean the same, such as "today", with midnight in UTC between their requests."""
     known_start_s = known.at_s - known.ahead_s
     # We know only when the new request began. It may have written its date up to TOLERANCE_S later.
     new_end_s = new.at_s - new.ahead_s + TOLERANCE_S

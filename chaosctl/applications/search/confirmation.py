@@ -1,14 +1,13 @@
 """Repeats the suspects of a search on new servers, to confirm them.
 
-A *suspect* is a trial that went wrong. Its instance has seen many other faults, and one of those may be the real cause.
-So one suspect of each cause runs again on an instance that does nothing else, as its regression test would.
+A *suspect* is a trial that went wrong. Its instance has seen many other faults, and one of those may be to blame.
+So it runs again on an instance that does nothing else, as its regression test would. Suspects that probably show the
+same bug share a *cause*, and only one of them needs to be confirmed.
 No other trial begins meanwhile, so the user sees the finding early, and a search that is cut short has its verdict.
 
 A *difference to review* is a difference in data that neither `expect.matters` nor `expect.ignore` names. Its trial is
 repeated too, so that no new search is needed if the user then says that the data matters. These repetitions wait until
 the plan has run, because they decide nothing yet, and only then do we know which trial shows each difference best.
-
-A *cause* is what the suspects of one bug probably share.
 """
 
 from chaosctl.applications.experiment.trials import TrialTable
@@ -106,6 +105,7 @@ class Confirmer:
             return None
         names = self.waiting_suspects()
         if not (names or self._schedule.decide_to_go_on()):
+            # No more trials of the plan will begin, so the differences to review get their turn.
             names = self.waiting_reviews()
         if not names:
             return None

@@ -1,6 +1,7 @@
 """Starts the instances of a search, receives their reports, and notes how they end.
 
 An *instance* is one copy of the application with its own servers, and the pool has a `Worker` (worker.py) for each.
+A worker's `Duty` is either to run the trials of the plan, or to repeat the suspects, which are those that went wrong.
 
 A worker has *failed* if its instance is killed, freezes or reports an error. Its recorded trials still count, and the
 trial that it was running is given out again. The search always ends, because only a few may fail without a result.
@@ -227,7 +228,8 @@ class WorkerPool:
             self.bad_input = ended.failure
 
         reported_count = len(worker.results)
-        # With an unused server, passed trials count only if the run has finished, which only the recording shows.
+        # If no program ever connects to a server, its faults have tested nothing. A run reports that only at its end,
+        # so we then ask the recording which trials count, as we do after a failure.
         has_unused_server = worker.warmed_up and worker.warmed_up.warm_up.has_unused_server
         if ended.failure or has_unused_server:
             worker.results = self._bookkeeper.recorded_results(worker)

@@ -36,7 +36,11 @@ _TOP_LEVEL = ""
 
 
 class KeyCorrector:
-    """Corrects the keys in the tables of one file. It takes the arguments of `TableBuilder`."""
+    """Corrects the keys in the tables of one file.
+
+    `root` is the model of the whole file. `option_structs["workload"]` declares the keys of `[workload.options]`, and
+    likewise for "system". If the user writes such an *option* directly below `[workload]`, we move it to its place.
+    """
 
     def __init__(
         self,
@@ -60,11 +64,11 @@ class KeyCorrector:
             if key in fields:
                 continue
             option = self._meant_option(key, value, corrected, path)
-            if option and self._is_option(key, path):
+            if option and self._is_option(key, path):  # The exact name of an option beats all guesses below.
                 self._move_to_options(key, option, corrected, path)
             elif subjects := self._subjects_with_key(key, path):
                 self._report_key_of_other_subjects(key, path, subjects)
-            elif self._is_misplaced(model, key, path):
+            elif self._is_misplaced(model, key, path):  # It is valid elsewhere, so do not take it for a typo.
                 self._report_unknown_key(model, key, path)
             elif correction := _meant_key(model, key, value, corrected):
                 _report_correction(key, value, correction, path, self.diagnostics)

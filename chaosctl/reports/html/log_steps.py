@@ -52,6 +52,7 @@ class _Steps:
         self._info = recording.info
         self._calls = _calls_by_row(recording)
         self._clients = _clients(recording)
+        # `Notes` works on an excerpt, so we give it one that spans all time.
         scope = ExcerptScope(-END_OF_TIME, END_OF_TIME, faults=[])
         logs = ExcerptLogs(recording.info, scope, entries)
         self._notes = Notes(recording, Excerpt(scope, logs, calls={}, threads=set()))
@@ -76,6 +77,7 @@ class _Steps:
             case TracedMessage() if self._is_drawn(entry):
                 yield self._of_message(entry)
             case Delivered(time_ns=time_ns, message=message) if self._is_drawn(message):
+                # The message got its arrow when it was sent. Only a surprising arrival gets a second one.
                 is_duplicate = time_ns != message.delivered_ns
                 if is_duplicate or (message.faults and time_ns - message.row.time > MIN_LATE_NS):
                     remark = "duplicate" if is_duplicate else "arrives only now"

@@ -119,7 +119,7 @@ def main_contrasts(document: CompareDocument) -> list[Contrast]:
     if chosen:
         second = counterpart(chosen[0], document)
         if second and second not in chosen:
-            chosen.append(second)  # The answer quotes it.
+            chosen.append(second)  # compare_answer.py quotes it beside the first difference.
     return chosen
 
 
@@ -150,7 +150,7 @@ def counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
     if prices:
         return first_about("lost-writes", prices) or prices[0]
     if other_settings:
-        return other_settings[-1]
+        return other_settings[-1]  # The smallest difference comes last.
     if other_metrics:
         return first_about("availability", other_metrics) or other_metrics[0]
     return None

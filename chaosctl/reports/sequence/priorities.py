@@ -40,6 +40,7 @@ class Priorities:
         self._drawn = drawn
         self._is_scripted = is_scripted(recording)
         self._clients = {row.client for row in recording.operations}
+        # The steps of requests and answers, by index in the history. A `thread` is the index of a call's request.
         self._operations = {entry.index: step for entry, step in drawn if isinstance(entry, Operation)}
         self._shown_by: dict[Action, list[Step]] = {}  # The steps that show an action, or else its nearest causes.
         self.causes: defaultdict[Step, list[Step]] = defaultdict(list)
@@ -76,9 +77,13 @@ class Priorities:
         # winner's answer matters most, then all requests, and then the other answers.
         if self._is_scripted:
             ordered = sorted(calls.values(), key=lambda call: (call.outcome != "ok", call.ended_ns))
-            ends = [[self._operations[call.last.index]] for call in ordered]
-            starts = [self._operations[thread] for thread in calls]
-            yield from [*ends[:1], starts, *ends[1:]]
+            answers = [self._operations[call.last.index] for call in ordered]
+            requests = [self._operations[thread] for thread in calls]
+            if answers:
+                yield [answers[0]]
+            yield requests
+            for answer in answers[1:]:
+                yield [answer]
             return
         for thread, call in calls.items():
             if thread not in self._excerpt.scope.evidence.calls:
@@ -105,7 +110,7 @@ class Priorities:
         first = next((step for step in victories if self._excerpt.spans(step.time_ns)), None)
         if first is None:
             return
-        election = [step for step in self._steps_of(None) if start_ns <= step.time_ns <= first.time_ns]
+        election = [step for step in self._steps_of(thread=None) if start_ns <= step.time_ns <= first.time_ns]
         steps_of_winner = [step for step in election if step.lifelines[:1] == first.lifelines]
         yield [first]
         yield steps_of_winner

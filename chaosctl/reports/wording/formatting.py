@@ -111,12 +111,13 @@ def format_measured(
         value, _high = measured.bounds
 
     if isinstance(measured, MeasuredValue):
-        text = _measured_digits(value, measured, unit, measured.extra.get("precision_s", 0))
-    elif beside_limit := _beside_limit(value, measured, unit, threshold_precision_s):
-        return beside_limit
+        precision_s = measured.extra.get("precision_s", 0)
     else:
-        text = _measured_digits(value, measured, unit, threshold_precision_s)
+        precision_s = threshold_precision_s
+        if beside_limit := _beside_limit(value, measured, unit, precision_s):
+            return beside_limit
 
+    text = _measured_digits(value, measured, unit, precision_s)
     if measured.is_lower_bound:
         return f"{at_least} {text}"
     if not measured.bounds:

@@ -66,7 +66,7 @@ class SweepRunner:
         self._started = time.perf_counter()
 
     def run_seeds(self, seconds: float | None, schedules: Sequence[SeedJob] = ()) -> None:
-        """Run the seeds of the sweep, in turns with the jobs that have a schedule."""
+        """Run the seeds of the sweep, in turns with `schedules`: jobs with exact faults, such as one lost message."""
         options = self.state.options
         resumed = [result for result in self._logged if result.kind is RunKind.SEED and options.includes(result.seed)]
         turn_s = TURN_S if seconds is None else min(TURN_S, seconds / MIN_TURNS)

@@ -264,7 +264,10 @@ class Verification:
             bounds = self._next_bounds(search)
 
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
-        """Run one exhaustive search to its end, and return it. We start over whenever the `Memo` becomes stale."""
+        """Run one exhaustive search to its end, and return it.
+
+        We start over whenever the `Memo` becomes stale, as when a check reads an event that we have ignored so far.
+        """
         while True:
             if self._memo.is_stale:
                 self._memo = Memo(self.model, self.judge)

@@ -183,10 +183,10 @@ def _why_in_doubt(search: Verification) -> str:
         return f"Seed {min(sweep.suspected_seeds)} of the swarm may have found a bug, but its run could not prove that."
     if search.doubt:
         return search.doubt
-    if sweep and (
-        not_run := [*sweep.worker_crashes, *(result.seed for result in sweep.with_verdict(RUN_ERROR_VERDICT))]
-    ):
-        return f"Seed {min(not_run)} of the swarm ended with an error, which may be a bug."
+    if sweep:
+        seeds_with_error = [*sweep.worker_crashes, *(result.seed for result in sweep.with_verdict(RUN_ERROR_VERDICT))]
+        if seeds_with_error:
+            return f"Seed {min(seeds_with_error)} of the swarm ended with an error, which may be a bug."
     if search.judge.misfits:
         name, why = next(iter(search.judge.misfits.items()))
         return f"{name}: {why}"

@@ -13,6 +13,8 @@ part of the nodes' states (`order.py`). Take a proposer that needs two promises:
    *candidates* of that node (`states.py`).
 3. An acceptor that refuses the proposal sends a message, and remains as it is. More messages only allow more, so that
    is the only move that the search takes from there.
+
+Methods that return `Work` are generators, and a bare `yield` only lets the caller pause the search (`work.py`).
 """
 
 from collections.abc import Callable
@@ -71,7 +73,7 @@ class ExhaustiveSearch:
         self._memo = memo
         self._nodes = scope.nodes
         self._reduces = scope.table.reductions
-        self._requests: MessageSet = (1 << operations) - 1  # The requests are the model's first messages.
+        self._requests: MessageSet = (1 << operations) - 1  # One bit per message, and the requests come first.
         self._starts = [memo.transitions.start_of(memo.unstarted[node]) for node in self._nodes]
         self._queue = StateQueue(reduces=self._reduces)
         self._finder = MoveFinder(memo.model, memo.transitions, self._requests)
@@ -100,6 +102,7 @@ class ExhaustiveSearch:
                 yield from self._check_invariants(self._invariants, state, on_violation)
             for after in successors:
                 sent, observations = after.effect
+                # A state's level is its number of messages and observations, so the smallest runs come first.
                 self._queue.add(level + sent.bit_count() + len(observations), after)
             yield
 
@@ -126,7 +129,7 @@ class ExhaustiveSearch:
                 self._moves[situation] = self._finder.moves_along(paths)
             for move in self._moves[situation]:
                 _, observations = move.effect
-                # If the move only sends, is free, and lets the node stay in each of its candidates, we need no other.
+                # Reduction 3: a free move that only sends, and keeps all of the node's candidates, rules nothing out.
                 if self._reduces and not observations and not move.cost and move.candidates >= candidates:
                     return [self._after(state, node, move._replace(candidates=candidates))]
                 moves.append((node, move))
@@ -182,8 +185,11 @@ class ExhaustiveSearch:
         for state, before in way_back(last):
             paths = yield from self._finder.explore(before, state.mover)
             after, received, debt = chosen[state.mover]
-            price = before.budget - state.budget  # In `paths`, the move is not paid for yet.
-            visible_edge = paths.ends_by_effect[state.effect][after, received, debt + price]
+            # A debt is a cost that the budget has not paid yet. In `paths`, that still includes the cost of this move.
+            move_cost = before.budget - state.budget
+            end_of_move = (after, received, debt + move_cost)
+            # A move is some silent transitions and then a visible one, so going back we meet the visible one first.
+            visible_edge = paths.ends_by_effect[state.effect][end_of_move]
             last_silent, _ = visible_edge
             chosen[state.mover], silent_way = paths.silent_way_to(last_silent)
             trace = silent_way + trace_of(visible_edge) + trace

@@ -158,7 +158,11 @@ class LiveRun:
             machine.node.incarnation.points.disarm()
 
     def _give_input_and_sync(self, machine: "_LiveMachine", step: Step) -> Step | None:
-        """Return the step taken, with its time and any slow sync but without a crash, or None if it was impossible."""
+        """Return the step taken, with its time and any slow sync but without a crash, or None if it was impossible.
+
+        Normally, all syncs that an input causes end within its step. With `syncs = 1`, only the first does. The second
+        is *slow*: it stays open while messages arrive and timers fire, until a step "sync" or a crash ends it.
+        """
         earlier_sync_goes_on = machine.is_syncing and step.kind in ("message", "timer")
         taken = self._give_input(machine, step)
         if taken is None:

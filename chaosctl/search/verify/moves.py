@@ -104,7 +104,11 @@ class MoveFinder:
         return NodePaths(silent, ends_by_effect)
 
     def moves_along(self, paths: NodePaths) -> list[NodeMove]:
-        """Return one move for each effect that a node can have, and each cheapest way to have it."""
+        """Return one move for each effect that a node can have, and each cheapest way to have it.
+
+        Say that three ways have the same effect, and cost one timer, two timers and one crash. That gives two moves.
+        One costs a timer, and has the first two ends, the second with a debt of one timer. The other costs a crash.
+        """
         moves = []
         for effect, ends in paths.ends_by_effect.items():
             groups = [list(ends)] if self._reduces else [[end] for end in ends]
@@ -130,7 +134,8 @@ class MoveFinder:
         if message & received & arrives_once:
             return None, ()
         if message & self._requests & ~received:  # A client's request arrives for the first time.
-            observations = (NodeObservation("request", self._clients[inputs[0]]), *observations)
+            client = self._clients[inputs[0]]  # The requests are messages 0, 1, ..., in the order of their clients.
+            observations = (NodeObservation("request", client), *observations)
         # A message that only makes the node send, such as a request that it refuses, does not count as acted on, and
         # may come again for free. But if it can arrive only once, we must remember that it has.
         if after is not before or observations or message & arrives_once:

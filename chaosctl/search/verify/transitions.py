@@ -136,14 +136,14 @@ class TransitionTable:
     def _cut_off(self, so_far: Transition, taken: Input, done: Transition) -> Iterator[Transition]:
         """Yield what a node has done if it crashes at a point within its reaction. `done` is the whole reaction.
 
-        We need not try every point. A message that was never sent is as good as a lost message, so a later crash with
-        the same observations covers an earlier crash. Only the last point before each observation matters.
+        Only the last point before each observation matters. In "point A, send, point B, event", we try only B, because
+        a crash at A looks the same as a crash at B whose message is lost. So we go through the points backwards.
 
         At each point, the disk is the same as after the whole reaction. Only the end of a sync changes the disk, and
         that happens at the very start of a reaction.
         """
         reaction = self._model.react(so_far.after, taken)
-        later_count = len(done.observations)
+        observed_by_later_crash = len(done.observations)
         for index, (_, message_count, observation_count) in reversed(list(enumerate(reaction.points))):
             messages = reaction.messages[:message_count]
             observations = reaction.observations[:observation_count]
@@ -151,8 +151,8 @@ class TransitionTable:
             # If the node has done nothing yet, a crash here equals a crash before the input. The end of a sync always
             # counts, because it has changed the disk.
             has_done_something = taken == SYNC or messages or len(part.observations) > len(so_far.observations)
-            if has_done_something and len(part.observations) < later_count:
-                later_count = len(part.observations)
+            if has_done_something and len(part.observations) < observed_by_later_crash:
+                observed_by_later_crash = len(part.observations)
                 yield part
 
     def _with_output(

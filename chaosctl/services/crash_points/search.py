@@ -2,6 +2,10 @@
 
 Each `CrashCase`, a point with a way to crash there, may get several trials. A trial repeats the faults that led up to
 the point. It is a *hit* if the node then reaches the point again, and otherwise a *miss*.
+
+For example, a node renames its snapshot during a compaction. The rename is a *file step*, the moment after it is a
+point, and the compaction is its *lead-up*. One case kills the node there, and another cuts its power. Further cases
+keep other replicas down, so that the node has the *sole copy* of the last writes (`deployment/sole_copy.py`).
 """
 
 from collections import defaultdict
@@ -186,7 +190,8 @@ class PointSearch:
         step = case.point.step
         if case.point.is_write_or_sync:
             return TrialOrder.CONTENT
-        if case.is_power_cut and step.call != "tear":  # A tear has no case with a kill that could go first.
+        # A point gets its kill before its power cut. But only a power cut can tear an append, so that need not wait.
+        if case.is_power_cut and step.call != "tear":
             return TrialOrder.POWER_CUT
         if not case.sole_copy:
             return TrialOrder.FIRST

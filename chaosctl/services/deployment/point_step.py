@@ -95,7 +95,9 @@ class PointStep:
 
         last_crash: PlannedFault | None = None
         for crash, action, stop, has_later_stop in _crashes_in(faults):
-            if has_later_stop and not crash.file_point:  # A request could repair what that stop would lose.
+            # The chain "crash, restart, clean stop" tests whether the stop keeps what the node has just recovered. A
+            # request in between could repair that data and hide a loss, so the clients pause.
+            if has_later_stop and not crash.file_point:
                 self._clients.open_loop.is_paused = True
                 await self._clients.finish_earlier_operations()
             if is_clean_stop(crash) or crash.file_point.startswith(STOP):
@@ -185,6 +187,7 @@ class PointStep:
 
 
 def _crashes_in(chain: list[FaultTable]) -> Iterator[_ChainedCrash]:
+    """Yield the crashes of a chain. A clean stop counts as one, unless the next crash has its point in that stop."""
     for position, fault in enumerate(chain):
         previous = chain[position - 1] if position else None
         later = chain[position + 1 :]

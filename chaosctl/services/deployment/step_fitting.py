@@ -54,7 +54,7 @@ class StepFitter:
 
     def why_skipped(self, step: FaultStep) -> str:
         """Return why a step cannot test anything here, or ""."""
-        # The first two reasons spare a pair, whose second fault can still test something.
+        # A step with a second fault, such as a slow disk and then a crash, tests something even without its first.
         if not step.second and step.holds_syncs and not can_filter():
             return CANNOT_HOLD_SYNCS
         if not step.second and step.fault.adaptive and self._hits_only_idle_links(step.fault):
@@ -64,9 +64,11 @@ class StepFitter:
     def _hits_only_idle_links(self, fault: FaultTable) -> bool:
         """Return whether the links of this fault are known to carry no traffic.
 
-        Some links are used only in a failover, so one must have happened. Only the proxy tells who has connected.
+        Some links are used only in a failover, so one must have happened. The transport must be "streams", because
+        only its proxy tells who has connected.
         """
-        knows_links = self._leaders.slowest_takeover_ns and transport_of(self._experiment) == "streams"
+        has_failed_over = bool(self._leaders.slowest_takeover_ns)
+        knows_links = has_failed_over and transport_of(self._experiment) == "streams"
         if not (knows_links and isinstance(fault, LinkFault | Partition) and fault.source and fault.dest):
             return False
         sources, dests = self._replicas_at(fault.source), self._replicas_at(fault.dest)
@@ -87,7 +89,7 @@ class StepFitter:
     def fit(self, step: FaultStep) -> FaultStep:
         """Return the step with its faults adapted to this system and machine, and set to begin at once."""
         faults = [self._lengthen(self._replace_useless_power_cut(fault)) for fault in step.faults]
-        if step.holds_syncs and not can_filter():  # Of this pair, only the crash can run.
+        if step.holds_syncs and not can_filter():  # `why_skipped` has kept this step for its crash.
             slow_disk = faults.pop(0)
             self._journal.event(NotTried, fault=slow_disk.name or "", why=CANNOT_HOLD_SYNCS)
         return FaultStep.of([fault.model_copy(update={"at": None}) for fault in faults])

@@ -25,7 +25,7 @@ MAX_WARM_UP_NS = 5 * NS_PER_S
 """A system that has just started may still fail operations. The first fault waits at most this long for that to end."""
 
 HOLD_NS = 200 * NS_PER_MS
-"""How long before a fault the hold begins."""
+"""How long before a fault the clients stop sending operations such as dequeue (`begin_hold`)."""
 
 SETTLE_NS = 200 * NS_PER_MS
 """How long the nodes get to sync and to replicate what one of them has done."""
@@ -77,7 +77,7 @@ class StepLoad:
             await self._clock.sleep(STEADY_WINDOW_NS)
 
     async def begin_hold(self) -> None:
-        """Keep back operations such as dequeue and release, until the recovery ends the hold."""
+        """Keep back dequeues and releases until the recovery, so that the fault finds a queue filled or a lock held."""
         if self._workload.held_back:
             self._workload.is_holding = True
             await self._clients.finish_earlier_operations()

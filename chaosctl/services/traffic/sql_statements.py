@@ -24,11 +24,12 @@ _VERB_SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
 _ROW_WRITE_VERBS = frozenset("INSERT UPDATE DELETE REPLACE MERGE".split())
 _WRITE_VERBS_WITH_TARGET = _ROW_WRITE_VERBS | {"TRUNCATE", "CALL", "COPY", "NOTIFY"}
 
-# For the next two groups, the label is only the verb. The third group has no label.
+# The label of these verbs is only the verb.
 _OTHER_WRITE_VERBS = frozenset("CREATE ALTER DROP GRANT REVOKE REFRESH DO EXECUTE LOAD".split())
 _NON_WRITING_VERBS = frozenset(
     "BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LISTEN FETCH EXPLAIN VALUES TABLE".split()
 )
+
 _UNLABELLED_VERBS = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
 
 # The labels of two-phase commit, by the first two words. `TransactionTracker` knows what they do.
@@ -59,6 +60,7 @@ MAX_TOKENS_TO_TABLE = 6
 """How far we look for the table of a write: its verb, at most four `_WORDS_BEFORE_TABLE`, and then the table."""
 
 _GENERATED_PART = re.compile(r"[0-9a-f]{8}[0-9a-f_-]*|[0-9]{2,}|[^\w-]+")
+"""Matches hex IDs, numbers and odd characters in a name, so that `events_2024_05` can become `events_*_*`."""
 
 
 class SqlStatement(NamedTuple):

@@ -87,7 +87,9 @@ def _absences_without_service(recording: Recording) -> Iterator[_Absence]:
     for fault in faults:
         start_ns, end_ns = fault.start_ns, fault.end_ns
         is_alone = sum(each.start_ns < end_ns and start_ns < each.end_ns for each in faults) == 1
-        if not is_alone or end_ns - start_ns < MIN_ABSENCE_NS or fault.row.name in first_tries(recording):
+        if not is_alone or end_ns - start_ns < MIN_ABSENCE_NS:
+            continue
+        if fault.row.name in first_tries(recording):  # If the runner repeats a step, only the repetition counts.
             continue
 
         in_effect_ns = start_ns + FAULT_ONSET_NS

@@ -65,7 +65,8 @@ def _as_skipped_work(
     compensated += [row for row in missing if row.passed and statuses.aborted_paths(row)]
 
     if compensated:
-        # Work that never began has no log and no receipt either. But the request's first commit must be whole.
+        # Without the charge, other later rows of the first request may be missing too, such as a receipt. But no row of
+        # its first commit may be missing, because that commit has created the order.
         # `stage` numbers the commits of a successful request, and is 0 if that is not known.
         first_stage = min((row.stage for row in statuses.done_rows if row.stage), default=0)
         first_commit = kinds_of(row for row in statuses.done_rows if row.stage == first_stage)

@@ -196,6 +196,7 @@ class TrialAnalysis:
         if trial.answers and trial.hold.has_stale_write:
             # Many libraries raise an error at the release of an expired lock, but that takes no write back.
             may_have_no_effect[HELD] = False
+        # If one request has no effect, the race ends like the first half of the order in which that request is second.
         for run, may_lack_second in zip((held_first, other_first), reversed(may_have_no_effect), strict=False):
             if not may_lack_second:
                 continue
@@ -293,7 +294,8 @@ class TrialAnalysis:
 
     def _diffs_with_abort(self) -> Iterator[EndingDiff]:
         candidates = list(self._abort_candidates())
-        # If the work of each success is there, it must not be offset against what a failed attempt has left.
+        # If we can blame an attempt that failed, and no work is missing then, we do not blame one that succeeded.
+        # Otherwise, a refund that the failed attempt has left could pass as the compensation of the successful charge.
         of_failed = [diff for attempt, diff in candidates if not (attempt.is_acknowledged or attempt.is_internal)]
         are_successes_complete = any(not diff.wrong.missing for diff in of_failed)
         for attempt, diff in candidates:
@@ -329,9 +331,12 @@ class TrialAnalysis:
                 yield attempt, self._diff_from(ending, changes)
 
     def _work_of_other_attempts(self, request: str) -> Iterator[tuple[int, list[Change]]]:
-        """Yield how many attempts may be done if one of this request has aborted, each time with their changes."""
+        """Yield how many attempts may be done if one of this request has aborted, each time with their changes.
+
+        For an order and its retry, that is (0, []) if no attempt got through, and (1, the rows of an order) if one did.
+        """
         trial = self.trial
-        if trial.race and self.may_cause_retry:
+        if trial.race and self.may_cause_retry:  # Both requests may be done, and a program's own attempt has aborted.
             yield from ((2, changes) for ending, changes in self._allowed_endings() if ending is not Ending.ONE_FAILS)
         if trial.race == "together":
             rival = 1 - trial.requests.index(request)
@@ -340,7 +345,7 @@ class TrialAnalysis:
             if self.has_failed[rival]:
                 yield 0, []
             elif trial.requests[rival] in self.statuses[request].planned_aborts:
-                yield 1, []
+                yield 1, []  # The rival got its usual answer, so it counts as done. But it aborts, and adds no work.
             return
         yield 0, []
         if once := self.baseline([request]):

@@ -371,6 +371,7 @@ def application_recovers(analysis: TrialAnalysis) -> TrialAnomaly | None:
         return TrialAnomaly(STUCK_BEFORE, facts=facts, details=[outage.what], doubt="No probe showed which one.")
     doubt = "" if outage.is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}"
     if outage.changes is not None:
+        # The trial's own work needed the restart. To show what was stuck, we judge the changes from before it.
         observation = replace(analysis.trial.observation, changes=outage.changes)
         before = TrialAnalysis(replace(analysis.trial, observation=observation), analysis.reference).closest
         if before and not before.is_match:

@@ -106,6 +106,7 @@ def at_most_one_winner(analysis: TrialAnalysis) -> TrialAnomaly | None:
     held, other = analysis.trial.answers
     if held.is_refusal or other.is_refusal or not analysis.knows_both_orders:
         return None
+    # A reference run lists its answers in the order in which it sent the requests.
     held_if_first = [run.answers[0] for run in analysis.runs_held_first]
     other_if_first = [run.answers[0] for run in analysis.runs_other_first]
     _, other_if_second = analysis.runs_held_first[0].answers

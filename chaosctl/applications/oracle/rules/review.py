@@ -38,7 +38,7 @@ class Review(NamedTuple):
 
 
 def find_review(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Review | None:
-    """Return the undeclared part of an anomaly, or None if it stands without the user's word."""
+    """Return the undeclared part of an anomaly, or None if the user has nothing to review in it."""
     if anomaly.type in invariants.DIFFERENCES_FROM_ENDING:
         return _review_of_own_work(analysis)
     # A question and stuck work do not rest on a difference in data. Their rows are only an illustration.
@@ -69,10 +69,11 @@ class _Explanation(NamedTuple):
         """Return a key that sorts first what is least risky to ignore: values before rows, and extra before missing."""
         surplus = Counter(row.table for row in self.diff.wrong.surplus if row.verb != "changed")
         missing = Counter(row.table for row in self.diff.wrong.missing if row.verb != "changed")
-        extra, lacking = surplus - missing, missing - surplus
-        tables_with_other_count = extra + lacking
-        is_incomplete = bool(self.remaining.wrong_or_doubtful.changes)
-        return is_incomplete, len(tables_with_other_count), len(self.names), len(lacking)
+        # A row with a wrong value is both surplus and missing, and so cancels out.
+        tables_with_more_rows = len(surplus - missing)
+        tables_with_fewer_rows = len(missing - surplus)
+        still_differs = bool(self.remaining.wrong_or_doubtful.changes)
+        return still_differs, tables_with_more_rows + tables_with_fewer_rows, len(self.names), tables_with_fewer_rows
 
 
 def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
@@ -131,7 +132,8 @@ def _next_names(rows: Mismatch, analysis: TrialAnalysis) -> list[str]:
     """
     tables = tables_of(rows.changes)
     # A row is done if it has its usual final status, such as "paid".
-    done = rows.without(row for row in rows.surplus if row.verb == "new" and not analysis.is_done(row))
+    unfinished = (row for row in rows.surplus if row.verb == "new" and not analysis.is_done(row))
+    done = rows.without(unfinished)
     in_done_rows = _undeclared(differing_names(done, analysis.comparison), rows, analysis)
     if columns := [name for name in in_done_rows if name not in tables]:
         return columns

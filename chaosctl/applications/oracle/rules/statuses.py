@@ -7,8 +7,8 @@ Status values are never hard-coded. We infer them from the reference runs (`outc
     that is *intermediate*: written, and then overwritten       unfinished    "trying", "cancelling"
     any other, in a column that has a value for done            aborted       "cancelled"
 
-A row is a `Change`. It has a value at each path, which is a column or a JSON field, and `passed` has the intermediate
-values there.
+A row is a `Change`, and a path is one of its columns or JSON fields. If an order is inserted as "trying" and then
+updated to "confirmed", its value at the path "status" is "confirmed", and `row.passed["status"]` has "trying".
 """
 
 from collections.abc import Iterable
@@ -57,6 +57,7 @@ class Statuses:
         """Return whether a row has reached its usual end: by its status, or else by a column such as `paid_at`."""
         if paths := self.usual_status_paths(row):
             return set(paths) <= set(self.done_paths(row))
+        # Without a status, each column that the reference runs overwrite must have moved on, as `paid_at` from NULL.
         are_final = []
         for (table, path), intermediate in self._route.intermediate_values.items():
             if table == row.table and intermediate:
@@ -148,7 +149,7 @@ class Statuses:
 
     @cached_property
     def _unfinished_values(self) -> ValuesByColumn:
-        """The intermediate values within a single attempt, with which no reference run ends.
+        """The values that one attempt writes and then overwrites, except those with which a reference run ends.
 
         Trials count too, because a status such as "cancelling" appears only after a fault. The rows of earlier requests
         (`is_foreign`) do not count.

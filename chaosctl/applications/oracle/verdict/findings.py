@@ -54,7 +54,8 @@ def findings_of(
     groups = join_aborts(group_by_cause(suspects))
     findings = [_finding(cause, group, repetitions, search) for cause, group in groups.items()]
 
-    # For a difference to review we keep both, because they may differ in other columns, which the user must all see.
+    # For a difference to review we keep both the original and its repetition, because each may show other columns,
+    # and the user must see them all.
     to_review = without_accepted(each for each in in_plan if each.symptom.is_to_review)
     reviews = [_review(group, search, expect) for group in group_reviews(repetitions.to_review + to_review)]
 
@@ -116,14 +117,15 @@ def _after_repetitions(suspects: list[Suspect], repetitions: _Repetitions) -> It
     A repetition is more reliable, because it waits the full time for late work. In the plan, that wait is *cut short*
     if an earlier trial has waited for the same work in vain.
     """
-    names = {suspect.name for suspect in suspects}
-    other_names = dict.fromkeys(name for name in repetitions.trial_names if name not in names)
+    # A repetition may go wrong although its original is not among the suspects. It then joins them.
+    original_names = {suspect.name for suspect in suspects}
+    other_names = dict.fromkeys(name for name in repetitions.trial_names if name not in original_names)
     wrong_again = repetitions.wrong_again
     only_in_repetition = [wrong_again[name] for name in other_names if name in wrong_again]
     for group in group_by_cause(suspects + only_in_repetition).values():
-        of_group = [wrong_again[suspect.name] for suspect in group if suspect.name in wrong_again]
-        if of_group:
-            yield from _corrected(group, of_group[0])
+        repeated = [wrong_again[suspect.name] for suspect in group if suspect.name in wrong_again]
+        if repeated:
+            yield from _corrected(group, repeated[0])
         else:
             yield from group
 

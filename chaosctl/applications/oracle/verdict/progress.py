@@ -73,11 +73,12 @@ class PlanProgress:
                     why_by_pair[request.name, other] = why
 
         races = [trial for trial in self._trials if trial.race]
-        settled_pairs = {frozenset(trial.requests) for trial in races if not trial.not_injected_reason}
+        raced_or_listed = {frozenset(trial.requests) for trial in races if not trial.not_injected_reason}
         for trial in races:
             pair = frozenset(trial.requests)
-            if pair not in settled_pairs and not self._search.why_stopped:  # A search that goes on may still race them.
-                settled_pairs.add(pair)
+            # A search that has stopped early may still race the pair when it is resumed.
+            if pair not in raced_or_listed and not self._search.why_stopped:
+                raced_or_listed.add(pair)
                 first, second = trial.requests
                 why_by_pair[first, second] = trial.not_injected_reason
 

@@ -1,4 +1,4 @@
-"""Which differences to review can the user settle with one answer? No table or column should be asked about twice.
+"""Groups the differences that the user must review, so that no table or column is asked about twice.
 
 Each such difference has `choices`: alternative lists of tables and columns, any of which would explain it if it were
 ignored (`rules/review.py`). Each round asks about one choice of one trial, and groups the trials that this settles:
@@ -6,6 +6,8 @@ ignored (`rules/review.py`). Each round asks about one choice of one trial, and 
     trial    choices                               settled in
     A        [["jobs.tries"]]                      round 1, which asks about jobs.tries
     B        [["jobs.tries", "users.balance"]]     round 2, which asks only about users.balance
+
+A trial is *settled* once all names of one of its choices have been asked about.
 """
 
 from collections import Counter
@@ -22,8 +24,7 @@ class ReviewGroup(NamedTuple):
     """The trials, of any requests, whose differences the user can settle with one answer."""
 
     ignore: list[str]
-    """The tables and columns to add to `expect.ignore` if the difference is harmless. The first suspect has them all.
-    """
+    """The names to add to `expect.ignore` if the difference is harmless, from one choice of the first suspect."""
     matters: list[str]
     """The names to add to `expect.matters` otherwise.
 
@@ -55,7 +56,8 @@ def group_reviews(suspects: Iterable[Suspect]) -> list[ReviewGroup]:
         settled = [first]
         unsettled = []
         for suspect in left:
-            if all(_open_choices(suspect, asked)):  # Each of its choices still has a name to ask about.
+            is_settled = any(not open_names for open_names in _open_choices(suspect, asked))
+            if not is_settled:
                 unsettled.append(suspect)
             elif suspect is not first:
                 settled.append(suspect)

@@ -134,8 +134,8 @@ class ExampleCalls:
     def _needs_normal(self, normal: Call | None, under_fault: Sequence[Call]) -> bool:
         """Return whether the diagram needs the example of a normal operation.
 
-        It does if there is nothing else to show, or if the normal operation has a type of request that the other
-        operations do not show. We assume that a victim shows all routine requests.
+        It does if there is nothing else to show, or if the normal operation has a type of request that is rare, or that
+        the other operations do not show. We assume that a victim shows all types but the rare ones.
 
         For example, if the normal operation causes `prepare` and `accept`, and the one served under the fault causes
         only `accept`, the reader would never see a `prepare` without the normal operation.

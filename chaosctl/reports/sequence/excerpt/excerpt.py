@@ -1,7 +1,8 @@
 """A chosen excerpt, and which messages and events it shows.
 
-It shows all that the followed operations caused, what the nodes did on their own during its time span, and what led to
-either. threads.py calls the former their *threads*, the latter the *background*, and a message or an event an *action*.
+An excerpt follows a few operations, and shows the *thread* of each: the messages and events, or *actions*, that the
+operation caused. It also shows the *background* of its time span, which is what the nodes did on their own, such as an
+election. Then it adds the causes of all these actions. threads.py has an example.
 """
 
 from collections import Counter

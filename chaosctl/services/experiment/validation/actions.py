@@ -204,5 +204,7 @@ def _targeted(system: ServiceSystem, target: Target | None) -> dict[str, Service
     nodes = system.node_names()
     nodes_by_word = dict.fromkeys((*LEADER_TARGETS, FOLLOWER), system.leader_candidates())
     nodes_by_word |= {node: [node] for node in nodes} | replicas
-    chosen = {node for word in target_names(target) for node in nodes_by_word.get(word, nodes)}
+    chosen: set[str] = set()
+    for word in target_names(target):
+        chosen.update(nodes_by_word.get(word, nodes))  # Any other word, such as "all", may choose every node.
     return {name: system.services[name] for name in replicas if chosen.intersection(replicas[name])}
