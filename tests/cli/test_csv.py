@@ -59,7 +59,9 @@ def test_the_docs_load_a_comparison_into_pandas():
     [(command, file, script)] = re.findall(r"(?s)```sh\nchaosctl (.*?) > (\S+).*?```python\n(.*?)```", page)
     write({file: chaosctl(command).stdout, "load.py": script})
     table = runpy.run_path("load.py")["availability"]
-    assert table[["vary_nodes", "seed"]].to_numpy().tolist() == [[3, 0], [3, 1], [5, 0], [5, 1]]
+    assert table[["vary_nodes", "seed"]].to_numpy().tolist() == [
+        [nodes, seed] for nodes in (3, 5) for seed in range(10)
+    ]
     assert table["value"].between(0, 1).all()
     assert table["is_lower_bound"].dtype == bool
     assert [column for column in table if f"`{column}`" not in page] == []
