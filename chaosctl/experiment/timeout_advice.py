@@ -102,27 +102,30 @@ class TimeoutAdvice:
 
     def _is_too_short(self, setting: TimeSetting) -> bool:
         """Return whether a timeout may expire although nothing has failed."""
-        # We do not use `Timeouts.factor`, which the file can set. What the links need depends only on their round trip.
-        needed_factor = factor_for(self._round_trips.between_nodes)
-        if setting is self._timeouts.client_timeout and setting.expires_within(self._round_trips.to_clients):
+        round_trips = self._round_trips
+        if setting is self._timeouts.client_timeout and setting.expires_within(round_trips.to_clients):
             return True
+        # This is the round trip of the slowest type of message, which a rule may delay more than the rest.
+        if setting.expires_within(round_trips.by_message_type):
+            return True
+
+        # To outlast one round trip is enough on a local network. On a slow one, a timeout must cover several.
+        # The links alone tell how slow it is, and not `Timeouts.factor`, which the file can set.
+        factor = factor_for(round_trips.between_nodes)
+        if factor <= 1 or not setting.is_timeout:
+            return False
         if setting.kind == RequestTimeout:
-            needed_s = ROUND_TRIPS_PER_OPERATION * self._round_trips.between_nodes.seconds
-        else:
-            # Many timeouts must cover several round trips, and only their default tells how many. So we demand half
-            # of the default that suits this network.
-            needed_s = round(needed_factor * setting.local_default_s, 9) / 2
-        # That estimate applies only to a slow network. On a local one, a timeout must merely outlast a round trip.
-        is_below_need = setting.is_timeout and needed_factor > 1 and setting.value_s < needed_s
-        # `by_message_type` is the round trip of the slowest type of message, which a rule may delay more than the rest.
-        return is_below_need or setting.expires_within(self._round_trips.by_message_type)
+            return setting.value_s < ROUND_TRIPS_PER_OPERATION * round_trips.between_nodes.seconds
+        # Only its default tells how many round trips another timeout covers, so we demand half of that.
+        default_on_this_network_s = round(factor * setting.local_default_s, 9)
+        return setting.value_s < default_on_this_network_s / 2
 
     def _timeout_problem(self) -> _TimingProblem | None:
         """Say which timeouts to set to which values, if one of them is too short."""
         if not any(map(self._is_too_short, self._settings)):
             return None
         # Name every timeout below its default. Otherwise the user would fix one, and only then learn about the next.
-        factor = factor_for(self._round_trips.by_message_type)
+        factor = factor_for(self._round_trips.by_message_type)  # The advice must suit the slowest message too.
         advised_s: dict[str, float] = {}
         for setting in self._settings:
             suitable_s = max(setting.default_s, round(factor * setting.local_default_s, 9))

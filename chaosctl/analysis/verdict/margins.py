@@ -105,26 +105,34 @@ def _duration_range(
 
 
 def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
+    # Delays. Each can make a duration longer, but only the two that hide its start and its end make it look shorter.
+    good_spans = _too_good_spans(recording)
+    good_share = _share_within(good_spans, measured, recording)
+    good_lengths_ns = sorted(end_ns - start_ns for start_ns, end_ns in good_spans)
+    good_ns: float = sum(good_lengths_ns[-2:])
+    bad_spans = _too_bad_spans(recording)
+    bad_share = _share_within(bad_spans, measured, recording)
+    bad_ns: float = total_length_ns(bad_spans)
+
+    # Operations that were sent late. The delays have caused that, so the larger effect counts, and not the sum.
     late_sends = events_of(recording, RateNotKept)
     send_lag_ns = sum(event.lag_ns for event in late_sends)
-    # We assume the worst case, in which all operations that were sent late lie in this slice.
-    sent_late_share = sum(event.late for event in late_sends) / measured.samples
+    sent_late_share = sum(event.late for event in late_sends) / measured.samples  # At worst, all lie in this slice.
+    good_share = max(good_share, sent_late_share)
+    good_ns = max(good_ns, send_lag_ns)
+    bad_share = max(bad_share, DELAY_COST * sent_late_share)
+    bad_ns = max(bad_ns, DELAY_COST * send_lag_ns)
 
+    # Late messages. They slow every step of the system, which is a factor and not a fixed time.
     extra_per_message_ns = sum(event.mean_ns for event in events_of(recording, MessagesLate))
     extra_per_operation_ns = MAX_HOPS * extra_per_message_ns
-    # If late messages use up a tenth of the timeout, we allow for a tenth of the operations to time out.
-    timed_out_share = extra_per_operation_ns / to_ns(recording.info.timeout)
+    slowdown = 1 + extra_per_message_ns / FASTEST_LINK_NS
+    # If they use up a tenth of the timeout, we allow for a tenth of the operations to time out.
+    bad_share += extra_per_operation_ns / to_ns(recording.info.timeout)
+    good_ns += extra_per_operation_ns  # If the last answer before an outage is late, the outage looks shorter.
 
-    # Operations are sent late because of the delays, so the larger of the two effects counts, and not their sum.
-    good_spans, bad_spans = _too_good_spans(recording), _too_bad_spans(recording)
-    good_share = max(_share_within(good_spans, measured, recording), sent_late_share)
-    bad_share = max(_share_within(bad_spans, measured, recording), DELAY_COST * sent_late_share) + timed_out_share
-    # Every delay can make a duration longer, but only the two that hide its start and its end can make it look shorter.
-    two_longest_ns = sum(sorted(end_ns - start_ns for start_ns, end_ns in good_spans)[-2:])
     return _Margins(
-        too_good=_Margin(min(1, good_share), max(two_longest_ns, send_lag_ns) + extra_per_operation_ns),
-        too_bad=_Margin(min(1, bad_share), max(total_length_ns(bad_spans), DELAY_COST * send_lag_ns)),
-        slowdown=1 + extra_per_message_ns / FASTEST_LINK_NS,
+        too_good=_Margin(min(1, good_share), good_ns), too_bad=_Margin(min(1, bad_share), bad_ns), slowdown=slowdown
     )
 
 

@@ -3,6 +3,14 @@
 There is one rule: read the changes and ask the oracle again, until it says "done" and nothing is pending, or until
 nothing has changed for long enough. Work is *pending* if a queue has grown, or a job is unfinished in a polled table.
 `LateWork._patience_ns` says how long is enough.
+
+If work is still missing and pending after that, a program may be stuck. The runner's `Recovery` finds out:
+
+    wait            _unserved_after: the mail is missing, and one job is in the queue
+    wait again      _unserved_after: the same, which we keep in `_while_stuck`
+    restart, wait   _unserved_after: the mail has come, so the worker was stuck, and the trial has an outage
+
+The trial records the last look of the last wait.
 """
 
 from collections.abc import Iterator

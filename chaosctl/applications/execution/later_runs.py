@@ -152,28 +152,27 @@ class LaterRuns:
 
         A restart takes long, so we use it for all other requests that write data too. Each is sent before the restart
         and, if that run is unusual, twice after it.
-
-        Those three runs become a new series only if the request writes a table that `first` has changed too. The
-        current trial has then had its chance to show harm in that table. Harm in other tables has not been seen by any
-        trial yet, and a new series would make it look normal. So from such runs we keep only the names of processes.
         """
         harness, reference = self.harness, self.harness.reference
-        differing: dict[ScenarioStep, ReferenceRun] = {}
+        unusual_before: dict[ScenarioStep, ReferenceRun] = {}
         for step in harness.steps():
             if [step.name] != first.requests and reference.scope([step.name]).tables:
                 run = await self._make_run(SerialOrder([step]))
                 if not self._is_usual(run):
-                    differing[step] = replace(run, begins_series=True)
+                    unusual_before[step] = replace(run, begins_series=True)
         await self.health.renew_programs()
 
-        examined_tables = tables_of(reference.scope(first.requests).own(first.changes))
-        for step, run in differing.items():
-            series = [run, await self._make_run(SerialOrder([step])), await self._make_run(SerialOrder([step]))]
-            if examined_tables & reference.scope([step.name]).tables:
-                for each in series:
-                    harness.record_reference(each)
+        tables_of_trial = tables_of(reference.scope(first.requests).own(first.changes))
+        for step, before in unusual_before.items():
+            order = SerialOrder([step])
+            runs = [before, await self._make_run(order), await self._make_run(order)]
+            if tables_of_trial & reference.scope([step.name]).tables:
+                # The trial has had its chance to show harm in that table, so these runs may become the reference.
+                for run in runs:
+                    harness.record_reference(run)
             else:
-                harness.record_process_names(set(proven_names([*reference.runs_of([step.name]), *series])))
+                # No trial has seen the harm that these runs may show, and as a reference they would make it normal.
+                harness.record_process_names(set(proven_names([*reference.runs_of([step.name]), *runs])))
 
     async def _make_run(self, order: SerialOrder) -> ReferenceRun:
         return self.harness.redacted(order, await self.harness.observe_iteration(order))

@@ -88,7 +88,7 @@ class RunTrial(msgspec.Struct, frozen=True, tag=True):
 
     name: str
     fault: TrialTable
-    known_causes: set[str]
+    futile_waits: set[str]
     """What earlier trials have waited for in vain. This trial does not wait the full time for it again."""
 
 
@@ -160,7 +160,7 @@ class TrialDone(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Whether a race did not happen, because the second request only waited inside the program."""
     is_broken: bool = False
     """Whether the application has not recovered, so that this instance takes no more trials."""
-    known_causes: set[str] = set()
+    futile_waits: set[str] = set()
     """Those of the order `RunTrial`, and what this trial has waited for in vain."""
     cache: TrialCache = TrialCache()
 

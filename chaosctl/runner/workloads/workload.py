@@ -104,11 +104,16 @@ class Invocation(msgspec.Struct, frozen=True):
     extra: dict[str, Any] | None = None
     """More fields of the request, which the history does not record."""
     probe: bool = False
-    """Whether it is an extra operation that tests the system around a fault, or a retry. Metrics ignore probes."""
+    """Whether it only tests the system around a fault."""
     retries: int = 0
     """How often it has been sent before."""
     patience_s: float = 0
     """How much longer than `workload.timeout` its client waits."""
+
+    @property
+    def is_extra(self) -> bool:
+        """Whether it is a probe or a retry. Metrics ignore both, and the history marks both as `probe`."""
+        return self.probe or self.retries > 0
 
 
 class Outcome(msgspec.Struct, frozen=True):

@@ -27,7 +27,7 @@ from chaosctl.search.verify.histories import HistoryTable, empty_history
 from chaosctl.search.verify.invariants import Choice, InvariantChecker
 from chaosctl.search.verify.judge import CheckVerdicts, Judge
 from chaosctl.search.verify.model import MessageSet, StateSpace
-from chaosctl.search.verify.moves import MoveFinder, NodeMove, Situation, trace_of
+from chaosctl.search.verify.moves import MoveFinder, NodeMove, Situation
 from chaosctl.search.verify.observations import STEP_NS, RunLog
 from chaosctl.search.verify.scope import Bounds
 from chaosctl.search.verify.states import Candidate, State, StateQueue, simplest_first, way_back
@@ -179,22 +179,21 @@ class ExhaustiveSearch:
     # Finding the run behind a violation.
 
     def _path_to(self, last: State) -> Work[Trace]:
-        """Return a run that leads to this state. We choose a candidate of each node, and follow them back in time."""
+        """Return a run that leads to this state.
+
+        A state records that the proposer has sent its proposal, but not whose promises it has counted. So we choose one
+        candidate of each node, and retrace the moves that have led to them, from the last to the first.
+        """
         chosen = [min(candidates, key=simplest_first) for candidates in last.candidates]
         trace: Trace = []
-        for state, before in way_back(last):
-            paths = yield from self._finder.explore(before, state.mover)
-            after, received, debt = chosen[state.mover]
-            # A debt is a cost that the budget has not paid yet. In `paths`, that still includes the cost of this move.
-            move_cost = before.budget - state.budget
-            end_of_move = (after, received, debt + move_cost)
-            # A move is some silent transitions and then a visible one, so going back we meet the visible one first.
-            visible_edge = paths.ends_by_effect[state.effect][end_of_move]
-            last_silent, _ = visible_edge
-            chosen[state.mover], silent_way = paths.silent_way_to(last_silent)
-            trace = silent_way + trace_of(visible_edge) + trace
-        starts = [(self._memo.unstarted[start.after.node], start.inputs) for start in self._starts]
-        return starts + trace
+        for after, before in way_back(last):
+            node = after.mover
+            paths = yield from self._finder.explore(before, node)
+            beginning, steps = paths.retrace_move(chosen[node], after.effect, cost=before.budget - after.budget)
+            chosen[node] = beginning
+            trace = steps + trace
+        node_starts = [(self._memo.unstarted[start.after.node], start.inputs) for start in self._starts]
+        return node_starts + trace
 
     def _path_to_choice(self, invariants: InvariantChecker, state: State, choice: Choice) -> Work[Trace]:
         narrowed, rest = yield from invariants.way_to(state, choice)

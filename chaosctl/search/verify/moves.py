@@ -48,6 +48,15 @@ class NodePaths(NamedTuple):
     ends_by_effect: dict[Effect, dict[Candidate, Edge]]
     """The candidates in which a visible transition ends."""
 
+    def retrace_move(self, end: Candidate, effect: Effect, cost: Cost) -> tuple[Candidate, Trace]:
+        """Return the candidate in which a move with this effect and cost begins, and its transitions up to `end`."""
+        node_state, received, debt = end
+        unpaid_end = node_state, received, debt + cost  # `moves_along` has taken the move's cost off the debt.
+        visible_edge = self.ends_by_effect[effect][unpaid_end]
+        last_silent, _ = visible_edge
+        beginning, silent_way = self.silent_way_to(last_silent)
+        return beginning, silent_way + trace_of(visible_edge)
+
     def silent_way_to(self, candidate: Candidate) -> tuple[Candidate, Trace]:
         """Return the candidate in which the node begins, and the silent transitions from there to this one."""
         trace: Trace = []

@@ -51,6 +51,11 @@ class Attempt(NamedTuple):
     """
 
     @property
+    def has_failed(self) -> bool:
+        """Whether a client sent it, and did not get the usual answer."""
+        return not (self.is_acknowledged or self.is_internal)
+
+    @property
     def is_planned_abort(self) -> bool:
         return self.request in self.statuses.planned_aborts
 
@@ -94,10 +99,17 @@ def find_abort(mismatch: Mismatch, attempt: Attempt) -> Abort | None:
         doubtful = without_rows(surplus, wrong)
     if doubtful and not leftovers.is_abort_likely:
         return None  # An odd row alone, such as a log's entry about the error, is a plain difference.
+
+    description = _describe(surplus, leftovers, statuses)
+    # A line of `[expect.accept]` that allows these leftovers after an error must not cover the following two cases.
+    if attempt.has_promised_success:
+        description += ", after a success"
+    elif attempt.is_internal:
+        description += ", beside its work"
     return Abort(
         wrong=Mismatch(wrong, missing),
         doubtful=Mismatch(doubtful, []),
-        description=_describe(surplus, leftovers, statuses),
+        description=description,
         is_evident=leftovers.is_abort_evident,
         new_statuses=new_statuses,
     )

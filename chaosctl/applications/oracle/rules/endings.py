@@ -10,7 +10,9 @@ An *ending* is a list of changes that would be correct. Each comes from a refere
 
 A request with `retries` or an idempotency key must always end as if sent once. A request that fails may also have
 changed nothing. It *fails* if it does not get the answer that its reference runs got, whatever that answer is.
-If a trial ends in none of these ways, one of its attempts may have aborted (`aborts.py`).
+
+If a trial ends in none of these ways, an *attempt* may have aborted, which is one sending of a request. We then take
+away the work of the other attempts, and `aborts.py` grades the rows that are left over.
 
 Start reading at `TrialAnalysis.diffs`.
 """
@@ -78,6 +80,13 @@ class EndingDiff(NamedTuple):
         is_wrong = wrong_count > 0
         hides_loss = is_wrong and self.ending is Ending.NOTHING  # Such a report would not show what is missing.
         return is_wrong, hides_loss, wrong_count, len(self.doubtful.changes), len(self.remarks)
+
+
+class _DoneWork(NamedTuple):
+    """A guess at how many attempts of a trial are done, with the changes that they would have made."""
+
+    attempt_count: int
+    changes: list[Change]
 
 
 class TrialAnalysis:
@@ -293,66 +302,72 @@ class TrialAnalysis:
         return sorted(map(kind_of, surplus)) == sorted(map(kind_of, missing)) and all(map(self.is_done, surplus))
 
     def _diffs_with_abort(self) -> Iterator[EndingDiff]:
-        candidates = list(self._abort_candidates())
-        # If we can blame an attempt that failed, and no work is missing then, we do not blame one that succeeded.
-        # Otherwise, a refund that the failed attempt has left could pass as the compensation of the successful charge.
-        of_failed = [diff for attempt, diff in candidates if not (attempt.is_acknowledged or attempt.is_internal)]
-        are_successes_complete = any(not diff.wrong.missing for diff in of_failed)
-        for attempt, diff in candidates:
-            if are_successes_complete and attempt.has_promised_success:
-                continue
-            abort = find_abort(diff.wrong, attempt)
-            if abort is None:
-                continue
-            # The user may accept these leftovers after an error, and still not in the following two cases.
-            if attempt.has_promised_success:
-                abort = abort._replace(description=f"{abort.description}, after a success")
-            elif attempt.is_internal:
-                abort = abort._replace(description=f"{abort.description}, beside its work")
-            yield _with_abort(diff, abort)
+        """Yield a diff for each guess at an aborted attempt that the rows support.
 
-    def _abort_candidates(self) -> Iterator[tuple[Attempt, EndingDiff]]:
-        """Yield each attempt that may have aborted, and how the trial differs from the work of the other attempts."""
-        success_count = self.has_failed.count(False)
+        Say that a booking gets an error, and its retry a success. We do not know which attempt wrote which row:
+
+            attempts done    left over                          the client of the aborted attempt got
+            0                a "failed" and a "booked" trip     the success
+            1                a "failed" trip                    the error
+
+        We drop the first guess, because the second blames only an attempt that failed, and lacks no work. Otherwise, a
+        refund that the failed attempt has left could pass as the compensation of the successful charge.
+        """
+        guesses = list(self._attempts_that_may_have_aborted())
+        can_blame_failure = any(attempt.has_failed and not diff.wrong.missing for attempt, diff in guesses)
+        for attempt, diff in guesses:
+            if can_blame_failure and attempt.has_promised_success:
+                continue
+            if abort := find_abort(diff.wrong, attempt):
+                yield _with_abort(diff, abort)
+
+    def _attempts_that_may_have_aborted(self) -> Iterator[tuple[Attempt, EndingDiff]]:
+        """Yield each such attempt, and how the trial differs from the work of the other attempts."""
+        sent_count = len(self.trial.answers)
+        acknowledged_count = self.has_failed.count(False)
         for request, statuses in self.statuses.items():
             # A request that is over when it answers, and that can report an abort by a refusal, must do so.
-            can_refuse = any(planned.is_refused for planned in statuses.planned_aborts.values())
-            must_report_abort = can_refuse and not self.warm_up.request(request).is_async
-            for done_count, changes in self._work_of_other_attempts(request):
-                attempt = Attempt(
-                    request,
-                    statuses,
-                    is_acknowledged=success_count > done_count,
-                    is_internal=done_count >= len(self.trial.answers),
-                )
+            must_report_abort = statuses.can_refuse and not self.warm_up.request(request).is_async
+            for done in self._possible_work_beside_abort(request):
+                # If more attempts got their usual answer than are done, the aborted one is among them.
+                is_acknowledged = acknowledged_count > done.attempt_count
+                # If all that the clients sent is done, the application must have made a further attempt by itself.
+                is_internal = done.attempt_count >= sent_count
+                attempt = Attempt(request, statuses, is_acknowledged, is_internal)
                 if attempt.has_promised_success and must_report_abort:
                     continue
-                ending = Ending.ONE_UNDONE if changes else Ending.UNDONE
-                yield attempt, self._diff_from(ending, changes)
+                ending = Ending.ONE_UNDONE if done.changes else Ending.UNDONE
+                yield attempt, self._diff_from(ending, done.changes)
 
-    def _work_of_other_attempts(self, request: str) -> Iterator[tuple[int, list[Change]]]:
-        """Yield how many attempts may be done if one of this request has aborted, each time with their changes.
-
-        For an order and its retry, that is (0, []) if no attempt got through, and (1, the rows of an order) if one did.
-        """
+    def _possible_work_beside_abort(self, request: str) -> Iterator[_DoneWork]:
+        """Yield each guess at what the other attempts have done, if one attempt of this request has aborted."""
         trial = self.trial
         if trial.race and self.may_cause_retry:  # Both requests may be done, and a program's own attempt has aborted.
-            yield from ((2, changes) for ending, changes in self._allowed_endings() if ending is not Ending.ONE_FAILS)
+            for ending, changes in self._allowed_endings():
+                if ending is not Ending.ONE_FAILS:
+                    yield _DoneWork(attempt_count=2, changes=changes)
         if trial.race == "together":
-            rival = 1 - trial.requests.index(request)
-            if rival_first := self.baseline([trial.requests[rival], request], trial.race):
-                yield 1, rival_first.first_changes
-            if self.has_failed[rival]:
-                yield 0, []
-            elif trial.requests[rival] in self.statuses[request].planned_aborts:
-                yield 1, []  # The rival got its usual answer, so it counts as done. But it aborts, and adds no work.
+            yield from self._possible_work_of_rival(request)
             return
-        yield 0, []
+        yield _DoneWork(attempt_count=0, changes=[])
         if once := self.baseline([request]):
-            yield 1, once.changes
+            yield _DoneWork(attempt_count=1, changes=once.changes)
         may_count_twice = len(trial.answers) > 2 and not self.request.is_idempotent
         if may_count_twice and (twice := self.baseline([request, request], "twice")):
-            yield 2, twice.changes
+            yield _DoneWork(attempt_count=2, changes=twice.changes)
+
+    def _possible_work_of_rival(self, request: str) -> Iterator[_DoneWork]:
+        """Yield each guess at what the request that was sent together with this one has done."""
+        position = OTHER if request == self.trial.requests[HELD] else HELD
+        rival = self.trial.requests[position]
+        if rival_first := self.baseline([rival, request], "together"):
+            yield _DoneWork(attempt_count=1, changes=rival_first.first_changes)
+        if self.has_failed[position]:
+            yield _DoneWork(attempt_count=0, changes=[])
+        elif rival in self.statuses[request].planned_aborts:
+            # The rival aborts even without a fault, as with a declined card. It got its usual answer, so it counts as
+            # done, but its rows are graded with those that are left over.
+            yield _DoneWork(attempt_count=1, changes=[])
 
     def _diffs_with_early_cancellation(self) -> Iterator[EndingDiff]:
         if self.trial.race != "together":

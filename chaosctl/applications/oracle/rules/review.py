@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from chaosctl.applications.oracle.rules import invariants
 from chaosctl.applications.oracle.rules.anomalies import TrialAnomaly
-from chaosctl.applications.oracle.rules.endings import EndingDiff, TrialAnalysis
+from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, TrialAnalysis
 from chaosctl.applications.reference.comparison import Mismatch, tables_of
 from chaosctl.applications.reference.names import differing_names, is_inside, outermost, rows_that_differ_in
 from chaosctl.applications.reference.table_names import tables_among
@@ -100,22 +100,30 @@ def _review_of_own_work(analysis: TrialAnalysis) -> Review | None:
 def _explain(diff: EndingDiff, analysis: TrialAnalysis) -> _Explanation:
     """Ignore undeclared names until the trial is right, or until only declared data differs from this ending.
 
+    Say that a retry leaves a "failed" trip beside the "booked" one, whose `tries` is 3 instead of 1. We first ignore
+    `trips.tries`, and judge again. The failed trip is then a clean abort, so the rest of `trips` need not be ignored.
+
     Undeclared data is ignored only where it differs, because an undeclared status may show that a declared refund is
     right.
     """
     ignored: list[str] = []
-    closest = analysis.diffs[0]
-    next_names = _next_names(diff.wrong, analysis)
-    while next_names:
-        ignored = outermost([*ignored, *next_names])
+    judged_again = analysis
+    wrong: Mismatch | None = diff.wrong
+    while wrong is not None and (names := _next_names(wrong, judged_again)):
+        ignored = outermost([*ignored, *names])
         judged_again = analysis.ignoring(ignored)
-        closest = judged_again.diffs[0]
-        if not closest.wrong.changes:
-            break
-        # Stay with the same ending, unless the trial now looks like an abort.
-        same_ending = next((each for each in judged_again.diffs if each.abort or each.ending is diff.ending), closest)
-        next_names = _next_names(same_ending.wrong, judged_again)
-    return _Explanation(_restricted_to(ignored, diff, analysis), ignored, remaining=closest)
+        wrong = _left_to_explain(diff.ending, judged_again)
+    return _Explanation(_restricted_to(ignored, diff, analysis), ignored, remaining=judged_again.diffs[0])
+
+
+def _left_to_explain(ending: Ending, analysis: TrialAnalysis) -> Mismatch | None:
+    """Return the rows that are wrong for this ending, or None if the trial is right by its closest one."""
+    closest = analysis.diffs[0]
+    if not closest.wrong.changes:
+        return None
+    if closest.abort:  # The trial now looks like an abort, so explain that instead.
+        return closest.wrong
+    return (analysis.diff_for(ending) or closest).wrong
 
 
 def _restricted_to(names: list[str], diff: EndingDiff, analysis: TrialAnalysis) -> EndingDiff:

@@ -9,6 +9,7 @@ Status values are never hard-coded. We infer them from the reference runs (`outc
 
 A row is a `Change`, and a path is one of its columns or JSON fields. If an order is inserted as "trying" and then
 updated to "confirmed", its value at the path "status" is "confirmed", and `row.passed["status"]` has "trying".
+*Usual* means in the reference runs, so "trying" is a usual intermediate value. "cancelling" is not if it takes a fault.
 """
 
 from collections.abc import Iterable
@@ -41,6 +42,11 @@ class Statuses:
         """The texts and numbers that such a transaction always leaves in each column."""
         self.planned_aborts = route.planned_aborts
         """The requests of this route that are undone without any fault, such as a payment with a declined card."""
+
+    @property
+    def can_refuse(self) -> bool:
+        """Whether the route is known to report an abort by a refusal, such as 409."""
+        return any(planned.is_refused for planned in self.planned_aborts.values())
 
     def for_request(self, request: str) -> "Statuses":
         """Return the status values of another request of the same route."""
@@ -116,13 +122,11 @@ class Statuses:
     # Which columns hold a status. A value for done is not enough, because any constant looks like one, even a currency.
 
     def is_status_column(self, row: Change, path: str) -> bool:
-        """Return whether a column has a value for done, and an intermediate value in any run, trial or this row."""
+        """Return whether a column has a value for done, and is overwritten in any run, trial or this row."""
         column = row.table, path
         if not self.done_values[column]:
             return False
-        intermediate = self._route.intermediate_values[column] | self._intermediate_in_trials[column]
-        # A NULL that is filled in later does not count.
-        return bool(intermediate - {None}) or any(row.passed.get(path, ()))
+        return column in self._overwritten_columns or any(row.passed.get(path, ()))
 
     def usual_status_paths(self, row: Change) -> list[str]:
         """Return those status columns of a row that have an intermediate text even without a fault.
@@ -143,31 +147,33 @@ class Statuses:
     # What the trials add. These properties read every trial, so they are computed only on demand.
 
     @cached_property
-    def _intermediate_in_trials(self) -> ValuesByColumn:
+    def _overwritten_columns(self) -> set[Column]:
+        """The columns in which a reference run or a trial has an intermediate value other than NULL."""
         rows = chain.from_iterable(trial.changes for trial in self._trials)
-        return intermediate_values_of(row for row in rows if not row.is_foreign)
+        return {column for column, values in self._intermediates_with(rows).items() if values}
 
     @cached_property
     def _unfinished_values(self) -> ValuesByColumn:
-        """The values that one attempt writes and then overwrites, except those with which a reference run ends.
-
-        Trials count too, because a status such as "cancelling" appears only after a fault. The rows of earlier requests
-        (`is_foreign`) do not count.
-        """
+        """The values that one attempt writes and then overwrites, except those with which a reference run ends."""
         rows = []
         for trial in self._trials:
             # A retry may take up a row that had ended as "failed", which does not make "failed" unfinished.
             is_sent_once = len(trial.answers) == 1
             rows += [row for row in trial.changes if is_sent_once or self._is_of_one_aborted_attempt(row)]
-        unfinished = intermediate_values_of(row for row in rows if not row.is_foreign)
-        for column, values in self._route.intermediate_values.items():
-            unfinished[column] |= values
-
+        unfinished = self._intermediates_with(rows)
         for column, values in unfinished.items():
-            values.discard(None)
             for outcome in self._route.by_request.values():
                 values.difference_update(outcome.final_values[column])
         return unfinished
+
+    def _intermediates_with(self, trial_rows: Iterable[Change]) -> ValuesByColumn:
+        """Return the usual intermediate values plus those of these rows, without NULL and rows of earlier requests."""
+        intermediates = intermediate_values_of(row for row in trial_rows if not row.is_foreign)
+        for column, usual in self._route.intermediate_values.items():
+            intermediates[column] |= usual
+        for values in intermediates.values():
+            values.discard(None)
+        return intermediates
 
     def _is_of_one_aborted_attempt(self, row: Change) -> bool:
         """Return whether a row is new, and no retry has begun it again or finished it."""

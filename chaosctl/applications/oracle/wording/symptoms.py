@@ -6,7 +6,8 @@ Most titles have three parts:
     POST /votes/*, answered with 201:                           `_how_sent`
     totals.votes rose by 2. Without a fault, it rises by 1.     `differences.py`
 
-The template for all but the first part stands beside its invariant, in `rules/invariants.py`.
+The last two parts fill the template of the anomaly's type, here "{sent}: {difference}" (`rules/invariants.py`).
+A difference is always from an *ending*: one correct way for the trial to end, such as "Without a fault".
 """
 
 from collections.abc import Iterable
@@ -153,19 +154,30 @@ def _table_lines(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[Differen
     """Return a line for each deviation, beginning with the line that the title should quote."""
     anomaly = diagnosis.anomaly
     lines = lines_of(diagnosis.deviations, analysis.comparison)
-    if anomaly.type is invariants.UNFINISHED:  # The title names the unfinished table anyway, so that comes last.
-        lines.sort(key=lambda line: line.table == anomaly.facts["table"])
-    elif anomaly.type is invariants.NOT_UNDONE:
-        put_back_too_far = reversed_columns(anomaly, analysis)
-        lines.sort(key=lambda line: line.name not in put_back_too_far)
-    elif anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
-        unfinished: set[str] = set()
-        for row in anomaly.rows.surplus:
-            unfinished.update(f"{row.table}.{path}" for path in analysis.unfinished_paths(row))
+    if anomaly.type is invariants.UNFINISHED:
+        # The title already says 'trips.status stays "started"', so it should go on with another table.
+        return sorted(lines, key=lambda line: line.table == anomaly.facts["table"])
+    if anomaly.type is invariants.NOT_UNDONE:
+        # The title says "it gave up, but ...". If the abort has put back more than was taken, that is the harm to show.
+        return _beginning_with(reversed_columns(anomaly, analysis), lines)
+    if anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
+        # Work is missing, so the line for a status such as "started" says that it "stays" so.
+        unfinished = _unfinished_columns(anomaly, analysis)
         lines = [line.as_stuck_status() if line.name in unfinished else line for line in lines]
-        if anomaly.type is invariants.WORK_STUCK:
-            lines.sort(key=lambda line: line.name not in unfinished)
+        if anomaly.type is invariants.WORK_STUCK:  # The title goes on with "That work was stuck".
+            return _beginning_with(unfinished, lines)
     return lines
+
+
+def _beginning_with(columns: set[str], lines: list[DifferenceLine]) -> list[DifferenceLine]:
+    return sorted(lines, key=lambda line: line.name not in columns)
+
+
+def _unfinished_columns(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> set[str]:
+    columns: set[str] = set()
+    for row in anomaly.rows.surplus:
+        columns.update(f"{row.table}.{path}" for path in analysis.unfinished_paths(row))
+    return columns
 
 
 def _with_other_endings(
@@ -255,13 +267,15 @@ def _how_aborted(anomaly: TrialAnomaly, trial: Trial) -> str:
     """Return the words for an abort. They are cautious if a client got a success, as only the rows then suggest it."""
     if all(answer.is_error or answer.is_refusal for answer in trial.answers):
         return "it gave up"
-    return "one attempt looks aborted" if anomaly.ending is Ending.ONE_UNDONE else "its work looks aborted"
+    is_other_attempt_done = anomaly.ending is Ending.ONE_UNDONE
+    return "one attempt looks aborted" if is_other_attempt_done else "its work looks aborted"
 
 
 def _missing_work_text(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> str:
     """Return what an abort lacks if the client got a success, because that client counts on the whole work."""
+    is_incomplete_abort = anomaly.type is invariants.NOT_UNDONE
     is_refused = any(answer.is_refusal for answer in analysis.trial.answers)
-    if anomaly.type is not invariants.NOT_UNDONE or is_refused or any(analysis.has_failed):
+    if not is_incomplete_abort or is_refused or any(analysis.has_failed):
         return ""
     if no_fault := analysis.diff_for(Ending.NO_FAULT):
         for line in _lines_against(no_fault, analysis):
@@ -273,8 +287,9 @@ def _missing_work_text(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> str:
 def _title_of_partial_work(between: Between, analysis: TrialAnalysis) -> str:
     """Return the title for a trial in which a failed attempt has left a part of its work beside a successful one."""
     sent = _how_sent(analysis.trial)
-    changed = _wrong_columns_text(between.lower, analysis)
-    lacking = _wrong_columns_text(between.upper, analysis)
+    diff_from_no_work, diff_from_all_work = between
+    changed = _wrong_columns_text(diff_from_no_work, analysis)
+    lacking = _wrong_columns_text(diff_from_all_work, analysis)
     where = "there" if lacking == changed else f"in {lacking}"
     return f"{sent}: the failed attempt left changes in {changed}, but did not finish its work {where}."
 
@@ -283,7 +298,7 @@ def _wrong_columns_text(diff: EndingDiff, analysis: TrialAnalysis) -> str:
     """Return a text that names each wrong table, or its first wrong column."""
     deviations = deviations_from(diff, analysis)
     # A value that is merely different may be that of the retry, such as the next number of an invoice.
-    relevant = [each for each in deviations if each.trend != "other"] or deviations
+    relevant = [each for each in deviations if each.trend in ("less", "more")] or deviations
     name_by_table: dict[str, str] = {}
     for deviation in relevant:
         is_about_whole_rows = isinstance(deviation, SwappedValues | WrongCount)
@@ -308,8 +323,9 @@ def _details(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[str]:
 def _further_evidence(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[str]:
     anomaly = diagnosis.anomaly
     if between := diagnosis.partial_work:
+        # The failed attempt should have done none of its work or all of it, so compare the trial with both.
         return _sentence_per_ending([between.lower, between.upper], analysis)
-    if anomaly.type is invariants.SCENARIO_FAILS:
+    if anomaly.type is invariants.SCENARIO_FAILS:  # Its title has only the failed assertion, and not the request.
         return [f"{_how_sent(analysis.trial)}. The scenario went on, and printed:", *anomaly.details]
     if anomaly.ending is Ending.TWICE:
         # One row less than after two requests looks like a correct retry, unless we also show what was doubled.
