@@ -53,7 +53,7 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
 @pytest.mark.conformance
 @pytest.mark.parametrize(("pattern", "variant"), sorted(EXPECTED_FAILURES))
 def test_variant_fails_with_other_seeds(pattern, variant, simulate):
-    """tests/conformance covers the seed in the file."""
+    """test_conformance.py covers the seed in the file."""
     experiment, violates = EXPECTED_FAILURES[pattern, variant]
     own_seed = tomllib.loads(text_of(experiment)).get("seed")
     for seed in sorted({1, 2, 3} - {own_seed}):

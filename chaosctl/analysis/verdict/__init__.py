@@ -7,7 +7,9 @@ Start reading at `decide`, which uses the other modules:
 - `liveness`: whether the system had enough time for something that has not happened yet.
 - `blame`: after which fault the damage appeared in a service.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
+- `missed_thresholds`: which operations have missed a threshold.
 - `coverage`, `fault_effects`, `steady_state` and `overload`: whether the run tested anything.
+- `gap`: the type for each reason why the run may have tested nothing.
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
 - `machine`: whether a busy machine disturbed the run.
 - `margins`: how far that can have moved a metric.

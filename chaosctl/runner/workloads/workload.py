@@ -258,8 +258,8 @@ class Workload:
             for operation, node in zip(allowed, cycle(self.nodes))
         ]
 
-    # A stepwise run tests the system around each fault (steps.py). In addition to the load, it uses the following
-    # members in this order:
+    # A stepwise run tests the system around each fault (services/deployment/step_load.py). In addition to the load,
+    # it uses the following members in this order:
     #
     #     race --> set is_holding --> last_writes --> the fault --> set_data_aside --> read_back --> clear is_holding
 

@@ -5,7 +5,8 @@
     EXECUTE 1                                                                SELECT jobs
                                         2 columns, 2 definitions, EOF, EOF   empty answer to SELECT jobs
 
-`sql.py` derives a label from the SQL. An EXECUTE has only an ID, so the parser remembers the SQL of each PREPARE.
+`sql_statements.py` derives a label from the SQL. An EXECUTE has only an ID, so the parser remembers the SQL of each
+PREPARE.
 
 A packet from the server does not say what it is. That follows from the command that it answers, and from the
 *capabilities* on which both sides agreed at the login. So the parser follows every answer to its end. Above, rows
