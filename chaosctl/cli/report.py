@@ -236,22 +236,25 @@ def _write_files(names: list[str], results: Path, junit: Path | None, *, as_html
         if names or junit or not has_only_searches(results):
             selection = _select_runs(names, results)
             folders = _hidden_failures(names, selection.folders, results) + selection.folders
-            if junit:
-                write_junit(junit, folders, selection.errors)
-                typer.echo(str(junit))
-            elif selection.errors:
-                typer.echo(
-                    f"No report of {', '.join(selection.errors)}: the last command got no result for it.", err=True
-                )
-            if as_html:
-                for folder in folders:
-                    typer.echo(str(_write_page(folder)))
+            _write_run_files(folders, selection.errors, junit, as_html=as_html)
     finally:  # One damaged run must not cost a CI job the overview of the others.
         # The index always lists all results. But if the user has named runs, it writes pages only for their
         # experiments. A run's folder is inside that of its experiment.
         only = {folder.parent.name for folder in selection.folders} if names else None
         if as_html and (index := write_index(results, only)):
             typer.echo(str(index))
+
+
+def _write_run_files(folders: list[Path], errors: Mapping[str, str], junit: Path | None, *, as_html: bool) -> None:
+    """Write the JUnit file and the pages, and print their paths. Only JUnit can list an experiment without a run."""
+    if junit:
+        write_junit(junit, folders, errors)
+        typer.echo(str(junit))
+    elif errors:
+        typer.echo(f"No report of {', '.join(errors)}: the last command got no result for it.", err=True)
+    if as_html:
+        for folder in folders:
+            typer.echo(str(_write_page(folder)))
 
 
 @showing_progress()

@@ -228,9 +228,15 @@ class _RunPrinter:
     @showing_progress()
     def show(self, name: str, folder: Path) -> None:
         run = read_run(folder)
-        console = full.standard_console()
         has_expected_verdict = run.verdict is not None and run.verdict.as_expected
         is_expected = has_expected_verdict and not run.unmet_baseline
+        self._print(run, has_expected_verdict=has_expected_verdict, is_expected=is_expected)
+        self._count(run, is_expected=is_expected)
+        if in_github():
+            _report_to_github(run, name)
+
+    def _print(self, run: StoredRun, *, has_expected_verdict: bool, is_expected: bool) -> None:
+        console = full.standard_console()
         if self.as_json or self.quiet or self.show_all:
             print_run(run, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
         elif self.is_list and is_expected:
@@ -245,15 +251,14 @@ class _RunPrinter:
                 print_comparison(run.baseline)
             console.line(blank_lines)
 
-        # Count the run for `summarize`. An interrupted run is no surprise, unless it had already failed.
+    def _count(self, run: StoredRun, *, is_expected: bool) -> None:
+        """Count the run for `summarize`. An interrupted run is no surprise, unless it had already failed."""
         has_failed = run.verdict is not None and run.verdict.verdict == "fail"
         is_unfinished = run.recording.is_interrupted and not has_failed
         if is_expected:
             self.expected_count += 1
         elif self.is_list and not is_unfinished:
             self.surprises.append(screen.one_line(run, stdout_symbols()))
-        if in_github():
-            _report_to_github(run, name)
 
     def show_error(self, name: str, error: ChaosctlError) -> None:
         print_notice(str(error))

@@ -108,7 +108,9 @@ async def _log_activity(conductor: Conductor) -> None:
     with progress.reported_to(activity.show_work):
         while True:
             await trio.sleep(POLL_INTERVAL_S)
-            line.show_or_log(f"{name}: {activity.text()}", LONG_WAIT_S if activity.waited_s >= LONG_WAIT_S else None)
+            is_long_wait = activity.waited_s >= LONG_WAIT_S
+            interval_s = LONG_WAIT_S if is_long_wait else None  # None means the line's default interval.
+            line.show_or_log(f"{name}: {activity.text()}", interval_s)
 
 
 async def _follow_logs(conductor: Conductor) -> None:

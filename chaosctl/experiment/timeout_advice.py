@@ -3,6 +3,9 @@
 timeouts.py lengthens only the defaults. A value that the file sets stays as it is, and may then get advice:
 
     Some timeouts are too short for a round trip of 100 ms. Set workload.timeout = "5s".
+
+On that network, a timeout of 300 ms for a request gets only this advice (`text`), because it is too short for the
+several round trips of an operation. A node's timeout of 50 ms does not outlast even one, so it also gets a `warning`.
 """
 
 from collections.abc import Iterator

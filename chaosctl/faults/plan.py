@@ -5,6 +5,13 @@ A *window* is the period in which one repetition of a fault is due. For example,
 
 A fault may instead have a *trigger* (`when`), such as a certain message. Then `at` is the time at which the trigger
 begins to watch. The first window opens when the trigger fires.
+
+An occurrence may fill only a part of its window, because it may have to wait for a target, or have its own length:
+
+    origin          trigger fires     window opens     a leader exists                        window closes
+    |-- ... --------|-- start_ns -----|-- length_ns ------------------------------------------|
+                                                       |-- ends_after_ns --|
+                                                       applied             ended
 """
 
 from __future__ import annotations

@@ -57,6 +57,11 @@ class FollowedEvents:
         return has_same_past and now_ns >= self._now_ns
 
     def advance(self, rows: Rows, now_ns: int, first_player_send_ns: int | None) -> None:
+        """Follow the events up to `now_ns`.
+
+        An event is *of interest* if the player may have caused it: no event of its name came before the first fault, or
+        the player has already sent an operation.
+        """
         end = bisect_right(rows.events, now_ns, key=attrgetter("time"))
         for row in rows.events[self._followed_count : end]:
             if not rows.faults or row.time < rows.faults[0].time:

@@ -1,4 +1,8 @@
-"""The faults that the page offers, and which of them a command of the player starts or ends."""
+"""The faults that the page offers, and which of them a command of the player starts or ends.
+
+The functions here get the player's earlier faults in two lists. A crash of n1 "at the next vote" is among the `armed`
+until that vote comes, and then among the `active` until the player ends it. Its `state` is "down" in both lists.
+"""
 
 from collections.abc import Iterator, Sequence
 from itertools import product
@@ -123,12 +127,16 @@ class FaultMenu:
             table = {"kind": "delay", "target": _target(nodes), "amount": amount}
             words = f"{_nodes_are(nodes)} slow by {amount}"
             return PlayerFault(_name(action, nodes), words, table, "slow", frozenset(nodes))
+        return self._crash(command, armed)
 
+    def _crash(self, command: PlayerCommand, armed: list[PlayerFault]) -> PlayerFault:
+        """Return a crash that strikes at once, or for "arm", at the next step that the command names."""
+        nodes = command.nodes
         if affected := [node for node in nodes if node in _nodes_in("down", armed)]:
             raise MoveRefused(f"A crash of {name_nodes(affected)} is armed already.")
         table = {"kind": "crash", "target": _target(nodes)}
         crash = PlayerFault(_name("crash", nodes), f"{_nodes_are(nodes)} down", table, "down", frozenset(nodes))
-        if action == "crash":
+        if command.action == "crash":
             return crash
         if command.name not in self.steps:
             raise MoveRefused("First choose a step of the protocol.")
@@ -165,7 +173,7 @@ def faults_to_end(command: PlayerCommand, active: list[PlayerFault], armed: list
     elif command.action == "heal":
         faults = active + armed
         why_none = "No fault is active."
-    else:
+    else:  # "restart", which also resumes a paused node.
         faults = [each for each in active if each.state in ("down", "paused")]
         why_none = "No node is down or paused."
         if command.nodes:

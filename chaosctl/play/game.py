@@ -51,7 +51,8 @@ EXAMPLE_DRAWS = 2 * MAX_MOVES
 class Game:
     """An experiment with the moves so far. Raises BadInput if it cannot be played.
 
-    Several methods take the rows of faults.jsonl, because only those tell when an armed crash has happened.
+    An *armed* crash waits until its node reaches some step of the protocol. Only the rows of faults.jsonl tell when
+    that has happened, so several methods take them.
     """
 
     def __init__(self, experiment: str, overrides: Sequence[str], *, on_processes: bool) -> None:
@@ -173,7 +174,7 @@ class Game:
         named = {each.node for each in examples if each.node}
         serving = self.plan.subject.serving_nodes
         takers = serving if named.issubset(serving) else sorted(named)
-        node, *others = command.nodes or takers
+        node, *others = command.nodes or takers  # The player need not choose if only one node takes it.
         if others:
             raise MoveRefused("First choose the one node that gets the operation, with a click on it.")
         if node not in takers:

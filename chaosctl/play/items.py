@@ -62,7 +62,11 @@ class _CachedItem(NamedTuple):
 
 
 class StoredItems:
-    """Builds the items for the shapes of one node. It caches them, because most steps of a node write nothing."""
+    """Builds the items for the shapes of one node. It caches them, because most steps of a node write nothing.
+
+    A write or a sync makes `update` drop the whole cache. But a row can become locked, or an entry committed, while the
+    store stays the same, so `item` compares those two for each item.
+    """
 
     def __init__(self) -> None:
         self._memory: Mapping[str, bytes] = {}
@@ -75,6 +79,7 @@ class StoredItems:
         self._memory = memory
         self._disk = disk
         if (memory, disk) != self._cached_contents:
+            # Copies, because the comparison could not see a change that is made in place.
             self._cached_contents = dict(memory), dict(disk)
             self._cache = {}
 

@@ -39,7 +39,12 @@ POLL_S = 0.05
 
 
 class Live(Engine):
-    """Follows a run in a child process, and sends it the moves."""
+    """Follows a run in a child process, and sends it the moves.
+
+    The child gets a `GameJob`, and reports `Begun` once its system has started. It then gets `ChangeFaults` for each
+    move, and at last `FinishGame`. It may report `Failed` before or after `Begun`. A game that has begun is saved even
+    then, and `finish` raises the error afterwards.
+    """
 
     max_length_ns = 600 * NS_PER_S
 
@@ -153,10 +158,10 @@ class Live(Engine):
                     self._failed = report
                     continue
                 folder = Path(report.folder)
-                self._logs = [
+                self._logs = [  # In the order of the fields of `self.rows`.
                     GrowingLog(folder / layout.HISTORY_FILE, Operation),
                     GrowingLog(folder / layout.EVENTS_FILE, EventRow),
                     GrowingLog(folder / layout.FAULTS_FILE, FaultRow),
                     GrowingLog(folder / layout.MESSAGES_FILE, MessageRow),
                 ]
-                self._begun = report
+                self._begun = report  # Last, because `advance` in another thread then relies on the logs.

@@ -147,6 +147,8 @@ class Painter:
         """Return the run at `now_ns`, with the availability of the last `span_ns`.
 
         A node without any data in its `snapshots` shows what it has reported, as in the report's table of states.
+        `player_send_times_ns` are the times at which the player has sent operations by hand. If there are any, the
+        timeline follows those operations and their messages, in place of the outages.
         """
         if not self._events.can_advance(rows, now_ns):
             self._events = FollowedEvents(self.plan, self._info)
@@ -163,10 +165,6 @@ class Painter:
         periods = [period for period in _periods(recording) if period.end_ns > since_ns]
 
         ready_ns = first_served_ns(rows)
-        cuts: list[list[str]] = []
-        for fault in fault_periods(recording, now_ns + 1):
-            if fault.end_ns > now_ns:
-                cuts += fault.row.cuts
 
         facts = [*timeline.key_steps(), *facts_about_nodes(recording)]
         if player_send_times_ns:  # The player's few operations cannot show an outage.
@@ -176,7 +174,7 @@ class Painter:
             facts += self._outages(rows, now_ns)
         return Picture(
             nodes=list(self._nodes(recording, periods, snapshots or {}, now_ns)),
-            cuts=cuts,
+            cuts=_links_cut_at(recording, now_ns),
             flights=list(self._flights(rows, now_ns))[:MAX_FLIGHTS],
             outcomes=[outcome for outcome in _outcomes(recording) if outcome.time_ns >= max(since_ns, ready_ns)],
             periods=periods,
@@ -355,6 +353,14 @@ def _periods(recording: Recording) -> Iterator[Period]:
             yield from (Period(node, state, fault.start_ns, fault.end_ns) for node in fault.row.targets)
         for node in sorted({source for source, _dest in fault.row.cuts}):
             yield Period(node, "cut", fault.start_ns, fault.end_ns)
+
+
+def _links_cut_at(recording: Recording, now_ns: int) -> list[list[str]]:
+    cuts: list[list[str]] = []
+    for fault in fault_periods(recording, now_ns + 1):
+        if fault.end_ns > now_ns:
+            cuts += fault.row.cuts
+    return cuts
 
 
 def _outcomes(recording: Recording) -> Iterator[EndedOperation]:

@@ -217,19 +217,20 @@ class GameServer(ThreadingHTTPServer):
         )
 
     def frame(self) -> GameFrame:
+        """Let the game's time pass, and return what the page shows next."""
         engine = self._engine
         game = self._engine.game
         with self._lock:
             picture = card = None
             if engine.is_over:
-                engine.watched_s = time.monotonic()
+                engine.watched_s = time.monotonic()  # As `advance` does, so that `stop` knows that a page is open.
             else:
                 engine.advance()
             waits_for = engine.waits_for
             comparison = engine.comparison
             view = engine.view()
             if not waits_for:
-                if self._painter.plan is not view.plan:
+                if self._painter.plan is not view.plan:  # As when the player looks at the run with a remedy.
                     self._painter = Painter(view.plan, view.info)
                 sent_ns = {move.time_ns for move in game.moves if move.script}
                 picture = self._painter.picture(view.rows, engine.now_ns, self._span_ns, view.snapshots, sent_ns)

@@ -105,7 +105,12 @@ class _Side(NamedTuple):
 
 
 class Simulated(Engine):
-    """Shows the rows of the newest `GameSimulation` that has caught up with the page."""
+    """Shows the rows of the newest `GameSimulation` that has caught up with the page.
+
+    Say that the page is at 5 s, and `_shown` reaches to 8 s. The main thread starts `_newest`, which begins at 0 again,
+    so the page stays with `_shown` until `_newest` has reached 8 s too. After a move, `_shown` is outdated, and the
+    page waits until `_newest` has passed 5 s. During a comparison, the page shows one of `_sides` instead.
+    """
 
     max_length_ns = 120 * NS_PER_S
 
@@ -119,8 +124,8 @@ class Simulated(Engine):
         """The label of the remedy whose comparison the player waits for, or "" if there is none."""
         self._sides: list[_Side] = []
         """The two runs of the comparison: as played, and with the remedy."""
-        self._status = RunStatus()
-        """The status of the simulation that the main thread runs now. A move interrupts it."""
+        self._running_status = RunStatus()
+        """The status of what the main thread runs now: `_newest`, a forecast or a side. A move interrupts it."""
 
     @property
     def waits_for(self) -> str:
@@ -148,17 +153,17 @@ class Simulated(Engine):
         """Let the next move interrupt the simulation with this status, and return whether it is still wanted."""
         # In the other order, a move between these two lines would interrupt the old status, and the new simulation
         # would run on with outdated moves.
-        self._status = status
+        self._running_status = status
         return self._is_wanted(moves)
 
     def _saw_new_moves(self) -> None:
         self.forecast = None
         self.remedies = []
-        self._status.interrupted = True
+        self._running_status.interrupted = True
 
     def end(self) -> None:
         super().end()
-        self._status.interrupted = True
+        self._running_status.interrupted = True
 
     # The main thread.
 
@@ -307,7 +312,7 @@ class Simulated(Engine):
             self._shown = newest
             self.rows = newest.recorder.rows()
         if not (self.is_paused or self.waits_for):
-            self._go_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
+            self._go_forward_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
         if newest.has_hit_limit and self._is_wanted(newest.moves) and self.now_ns >= newest.reached_ns - NS_PER_MS:
             self.end()  # These moves lead no further. The report on the saved file will explain why.
         super().advance()
@@ -327,7 +332,7 @@ class Simulated(Engine):
                 self.speed = control.value
             case "step" if not self.waits_for:
                 self.is_paused = True
-                self._go_to(self._next_row_ns())
+                self._go_forward_to(self._next_row_ns())
             case "rewind":
                 self._seek(control.value * NS_PER_S)
             case "stop":
@@ -382,7 +387,7 @@ class Simulated(Engine):
             self.now_ns = round(max(0, min(self.now_ns, time_ns)))
             self.forecast = None
 
-    def _go_to(self, time_ns: int) -> None:
+    def _go_forward_to(self, time_ns: int) -> None:
         """Go forward to this time, but no further than the simulation has come."""
         last_ns = self.comparison.end_ns if self.comparison else self._shown.reached_ns - 1
         self.now_ns = max(self.now_ns, min(time_ns, last_ns))

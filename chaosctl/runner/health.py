@@ -8,6 +8,10 @@ when all of this holds:
 3. Each key whose last operation failed on a route works there again, if it has ever worked. A route may work for most
    keys and hang for one, as when the lock of that key is never released.
 
+Suppose that a fault ends, and cas through n2 is refused twice because the value differs. These correct refusals are
+*answers*, so rule 1 is met (`RouteState`). Rule 2 still waits for a cas that is "ok" (`Successes`). If the last cas on
+key 7 has timed out there, rule 3 also waits for an answer on that key (`_KeyOutcomes`).
+
 `prober.py` sends probes on the routes that have yet to show their recovery.
 """
 
@@ -33,6 +37,7 @@ MAX_ATTEMPTS_WITHOUT_OUTCOME = 10
 """A route is given up if the workload produced no operation for it in this many rounds of probing."""
 
 ANY_NODE = "*"
+"""The node under which `Successes` are counted if all nodes count as one."""
 
 
 class Successes(msgspec.Struct):

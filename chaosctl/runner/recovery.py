@@ -11,7 +11,7 @@ Work that has not come by the timeout may only be late, because a queue can retr
 the programs of an application. If that brings the work, and an equal wait without a restart did not, a program was
 *stuck*, and the run fails.
 
-Once a wait has timed out, later ones get no time at all. So a broken system costs one timeout, and not one for each.
+Once a wait has timed out, later ones are cut short (`has_timed_out`), so a broken system is examined only once.
 """
 
 from collections.abc import Awaitable, Callable
@@ -85,7 +85,11 @@ class Recovery:
     programs: list[list[str]] = field(default_factory=list)
     """The nodes that chaosctl restarts if the system does not recover, one group after the other."""
     has_timed_out: bool = False
-    """Whether an outage was examined already. A driver clears this if the next one deserves that too."""
+    """Whether an outage was examined already. A driver clears this if the next one deserves that too.
+
+    While it is set, `wait_until_recovered` gives up at once. `find_outage`, which trials call directly, still waits
+    once and restarts the programs if that fails, but records no outage.
+    """
 
     def __post_init__(self) -> None:
         make_prober = partial(Prober, self.health, self.clients, self.workload, self.clock, self.random)
@@ -120,6 +124,7 @@ class Recovery:
             return unserved
 
         extra_ns = min(timeout_ns, MAX_WAIT_AFTER_RESTART_NS)
+        # A failure that `is_required` proves the outage already. Any other proves it only if the restart helps.
         may_be_late = unserved and not any(failure.is_required for failure in unserved)
         if may_be_late and self.programs:
             unserved = await wait(extra_ns)

@@ -195,12 +195,9 @@ def _metric_change(name: str, old: _MetricSample, new: _MetricSample, tolerance:
 
     seed = _worst_seed(metric, old.by_seed, new.by_seed)
     change = replace(change, seed=seed, seed_before=old.by_seed[seed], seed_now=new.by_seed[seed])
-    if _exceeds_tolerance(metric, old, new, tolerance):
-        if not _is_significantly_worse(metric, old, new, alpha):
-            # It may be chance. The report shows how much the baseline's own seeds differ from each other.
-            change = replace(change, spread=(min(old.by_seed.values()), max(old.by_seed.values())))
-        elif not _old_lower_bounds_explain(metric, old, new, tolerance, alpha):
-            return replace(change, is_worse=True)
+    change = _judge_median(change, metric, old, new, tolerance, alpha)
+    if change.is_worse:
+        return change
 
     if metric.better == "higher":  # The true value behind a lower bound can then only be better still.
         return change
@@ -214,6 +211,20 @@ def _judge_lost_values(change: BaselineChange, old: Sample, new: Sample, alpha: 
     why = f"{len(lost_seeds)} of {len(old)} seeds no longer have a value"
     is_worse = _are_more_worse(len(lost_seeds), len(gained_seeds), alpha)
     return replace(change, seed=min(lost_seeds), why=why, is_worse=is_worse)
+
+
+def _judge_median(
+    change: BaselineChange, metric: Metric, old: _MetricSample, new: _MetricSample, tolerance: float, alpha: float
+) -> BaselineChange:
+    """Mark a change as worse if its median exceeds the tolerance, and neither chance nor old bounds explain that."""
+    if not _exceeds_tolerance(metric, old, new, tolerance):
+        return change
+    if not _is_significantly_worse(metric, old, new, alpha):
+        # It may be chance. The report shows how much the baseline's own seeds differ from each other.
+        return replace(change, spread=(min(old.by_seed.values()), max(old.by_seed.values())))
+    if _old_lower_bounds_explain(metric, old, new, tolerance, alpha):
+        return change
+    return replace(change, is_worse=True)
 
 
 def _worse_by(metric: Metric, old: float, new: float) -> float:

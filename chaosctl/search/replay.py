@@ -93,6 +93,7 @@ def replay(folder: Path) -> Replay:
             raise RunError(f"{folder}: could not be repeated in a new process: {second.reason}")
         third = _repeat(folder, Path(results, "third"))
 
+        # The recorded run has no draws, so these are compared among the repetitions, and all else with the recording.
         draw = _first_divergence(DRAWS_FILE, first, second) or _first_divergence(DRAWS_FILE, first, third)
         by_file = (_first_divergence(name, folder, each) for each in (first, second, third) for name in COMPARED_FILES)
         # One difference causes more in other files, so the earliest in simulated time is closest to the cause.

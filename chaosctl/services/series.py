@@ -262,6 +262,7 @@ class _PointRuns:
             up_to_blamed = trials[: _blamed_step(run) or len(trials)]
             suspects = [trial for number, trial in enumerate(up_to_blamed, 1) if number in crashed_numbers]
             results = self.runs.sweep.results  # The last one is that of `run`.
+            # Report a run with a single trial instead, if one fails too.
             results[-1] = self._single_out(suspects, failed=results[-1])
 
     def _single_out(self, trials: list[CrashChain], failed: SeedResult) -> SeedResult:
@@ -303,11 +304,14 @@ class _DrawnRuns:
         return self._count < self.max_count
 
     def run_next(self, limit_s: float) -> None:
-        """Make one drawn run, and note which faults it has tried and which it has left out."""
         self._count += 1
         first_plan = self.runs.first_plan
         run = self.runs.run_to_verdict(drawn_plan(first_plan, first_plan.seed + self._count, limit_s), DRAWN_STEPS)
         self.runs.save_reproduction(run)
+        self._note_coverage(run)
+
+    def _note_coverage(self, run: RunResult) -> None:
+        """Add to `_left_out` and `_tried`. The `notes` name a fault only if one run left it out and none tried it."""
         steps = steps_of(run.plan.experiment.faults)
         drawn_names = fault_names(run.plan.experiment.faults)
         skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}

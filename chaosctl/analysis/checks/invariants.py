@@ -80,18 +80,11 @@ class InvariantCheck:
             last_rows |= {(row.node, edit.path[0]): row for edit in change.edits}
             if without_values:
                 continue
-            if not change.is_first:
+            if not change.is_first:  # The values with which a node starts are checked, but are not a step.
                 change_count += 1
             in_order = {node: nodes[node] for node in info.vocabulary.nodes_with_variables}
             if not holds(self._invariant, in_order):
-                why = f"It does not hold after this step of {row.node}: {change_words(change) or 'its start'}."
-                if rule := _rule_of(self._invariant):
-                    why += f" The rule: {as_sentence(rule)}"
-                # A message through a real broker can arrive before the variables of its sender are recorded. The replay
-                # may then combine values that never existed at the same time.
-                if self._pattern.broker(info.options):
-                    return untested(f"{why} But with a real broker, the variables may be recorded in another order.")
-                return violated(why, *self._evidence(in_order, last_rows, row))
+                return self._result_of_breach(recording, in_order, last_rows, row, change_words(change) or "its start")
 
         if not nodes:
             reason = "The run has recorded no variables."
@@ -99,6 +92,24 @@ class InvariantCheck:
         if not change_count:
             return untested("No variable changed while all nodes had started, so the invariant was not put to a test.")
         return passed(f"It held after {count_text(change_count, 'step')} that changed variables.", steps=change_count)
+
+    def _result_of_breach(
+        self,
+        recording: Recording,
+        nodes: Mapping[str, Variables],
+        last_rows: Mapping[tuple[str, object], EventRow],
+        culprit: EventRow,
+        step: str,
+    ) -> CheckResult:
+        """Return the result if the invariant is false after the change `culprit`, which `step` puts into words."""
+        why = f"It does not hold after this step of {culprit.node}: {step}."
+        if rule := _rule_of(self._invariant):
+            why += f" The rule: {as_sentence(rule)}"
+        # A message through a real broker can arrive before the variables of its sender are recorded. The replay
+        # may then combine values that never existed at the same time.
+        if self._pattern.broker(recording.info.options):
+            return untested(f"{why} But with a real broker, the variables may be recorded in another order.")
+        return violated(why, *self._evidence(nodes, last_rows, culprit))
 
     def _evidence(
         self, nodes: Mapping[str, Variables], last_rows: Mapping[tuple[str, object], EventRow], culprit: EventRow

@@ -29,7 +29,11 @@ FAULT_ONSET_NS = 500 * NS_PER_MS
 
 
 class ClusterState:
-    """The `peers` among all `nodes`, while some faults are `active`, others have `ended`, and some nodes are `down`."""
+    """The `peers` among all `nodes`, while some faults are `active`, others have `ended`, and some nodes are `down`.
+
+    Who is *away* follows from certain harm alone: `_stopped` nodes and `_cuts`. Who is *healthy* follows from all
+    possible harm: the larger sets of `_touched` nodes and `_disturbed_links`. So a doubt always excuses the service.
+    """
 
     def __init__(
         self,
@@ -74,6 +78,7 @@ class ClusterState:
         if not majority or not connected.isdisjoint(leaders):
             return None
 
+        # Search again among all peers, because the last leader may be healthy without being `eligible`.
         is_last_leader_healthy = last_leader in self._healthy_majority(self._peers, preferred=last_leader)
         if last_leader in connected and not is_last_leader_healthy:
             return None  # It is half alive, so the majority may still trust it.

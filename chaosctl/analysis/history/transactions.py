@@ -229,7 +229,9 @@ def _add_branches(transactions: dict[str, DistributedTransaction], node: str, ev
     voted_yes = {event.gid for event in events if isinstance(event, Prepared | ReadOnly)}
     for event in events:
         transaction = transactions.setdefault(event.gid, DistributedTransaction(event.gid))
-        if isinstance(event, ReadOnly) or (isinstance(event, VotedNo) and event.gid in voted_yes):
+        if isinstance(event, ReadOnly):  # The node changed nothing and has left the transaction, so it needs no branch.
+            continue
+        if isinstance(event, VotedNo) and event.gid in voted_yes:
             continue
         if not isinstance(event, VotedNo):
             transaction.participants.add(node)

@@ -175,6 +175,8 @@ def choose_data_type(path: Path, calls: list[Call], requested: str | None, check
     be of several types.
     """
     operations = {call.invoked.f for call in calls}
+    # Each of three lists narrows the one before. The user may request any type that fits, but we guess only a likely
+    # one (never a reentrant mutex), and prefer one that has the requested checks.
     fitting_types = []
     likely_types = []
     for type_name, data_type in DATA_TYPES.items():

@@ -1,11 +1,11 @@
 """Leadership as the nodes reported it: elections, times with two leaders, and what old leaders wrote.
 
-A *term* is the time in which one node considered itself the leader (`history/leadership.py`). Terms can overlap:
+Here, a *term* is the time in which one node considered itself the leader (`history/leadership.py`). Terms can overlap:
 a leader that is partitioned off does not learn at once that the others have elected a new one.
 
 A *fencing token* is a number that grows with each new leader, and that the leader sends with every write. A resource
 that remembers the highest token can refuse a leader that has been replaced and does not know it yet (M. Kleppmann, "How
-to do distributed locking", 2016).
+to do distributed locking", 2016). The number of the leader's term is such a token.
 """
 
 from bisect import bisect_right

@@ -42,6 +42,7 @@ class OutageDetector:
         self._calls = calls
         self._is_one_node = is_one_node
         self._idle_ns = IDLE_INTERVALS * (calls[-1].due_ns - calls[0].due_ns) // len(calls)
+        """After this time without an operation, clients have stopped asking, and an outage no longer counts."""
 
     def estimates(self) -> list[OutageEstimate]:
         """Return the proven and the unproven outages, in order of their start."""

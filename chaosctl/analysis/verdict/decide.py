@@ -86,6 +86,7 @@ def _collect_grounds(
 
     if not checks and not thresholds:
         gaps = [CoverageGap("nothing-checked", "Nothing was checked.", "Name checks or thresholds in [expect]."), *gaps]
+    # A planted bug may need exact timing, so its absence on a busy machine is unknown, and no regression.
     misses_expected_bug = expect.verdict == "fail" and all(each.result is Verdict.PASS for each in checks.values())
     if misses_expected_bug and (busy := describe_disturbance(recording, with_short_delays=True)):
         gaps.append(CoverageGap(BUSY_MACHINE, busy))

@@ -2,7 +2,7 @@
 
 On real processes, a node that waits for the processor looks like a slow node. Its peers time out, and an election may
 follow that no fault caused. The verdict must not blame the system for that. So the runner measures the machine, and
-records three events:
+records up to three events, each of which sums up the whole run:
 
 - `MachineBusy`: a process waited for a processor or the disk for longer than a timer. Each such wait is a *delay*.
   If the run's own nodes have used up the processors, it was *saturated*, and other programs are not to blame.
@@ -15,8 +15,9 @@ if the disturbance can explain the distance between the value and the threshold 
 `runner/slow_motion.py` may repeat a disturbed run with a *slowdown*, a factor that stretches all times of the
 experiment.
 
-Even an idle machine has delays that are too short to let a timeout expire. Checks and thresholds allow for these too,
-but they disturb a run only if they leave a result unknown.
+A delay is compared with two limits. Say that the shortest timer is a heartbeat of 20 ms, and that the timeouts allow a
+delay of 100 ms. A delay of 150 ms disturbs the run. One of 50 ms is *short*, and even an idle machine has such delays.
+Checks and thresholds allow for it, but it disturbs the run only if it leaves a result unknown.
 
 For checks that wait for something to happen, `time_lost_ns` tells how much of an interval does not count.
 """

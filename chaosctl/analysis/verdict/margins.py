@@ -89,6 +89,7 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
 def _duration_range(
     bounds: tuple[float, float], metric: Metric, measured: MeasuredValue, margins: _Margins, recording: Recording
 ) -> tuple[float, float]:
+    """Widen the bounds by the margins' times. For a percentile, their shares give a second range, and both apply."""
     too_good, too_bad, slowdown = margins
     shortest, longest = bounds
     low = shortest - too_bad.time_ns / NS_PER_UNIT[metric.unit]
@@ -106,33 +107,35 @@ def _duration_range(
 
 def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
     # Delays. Each can make a duration longer, but only the two that hide its start and its end make it look shorter.
-    good_spans = _too_good_spans(recording)
-    good_share = _share_within(good_spans, measured, recording)
-    good_lengths_ns = sorted(end_ns - start_ns for start_ns, end_ns in good_spans)
-    good_ns: float = sum(good_lengths_ns[-2:])
-    bad_spans = _too_bad_spans(recording)
-    bad_share = _share_within(bad_spans, measured, recording)
-    bad_ns: float = total_length_ns(bad_spans)
+    too_good_spans = _too_good_spans(recording)
+    too_good_share = _share_within(too_good_spans, measured, recording)
+    too_good_lengths_ns = sorted(end_ns - start_ns for start_ns, end_ns in too_good_spans)
+    too_good_ns: float = sum(too_good_lengths_ns[-2:])
+    too_bad_spans = _too_bad_spans(recording)
+    too_bad_share = _share_within(too_bad_spans, measured, recording)
+    too_bad_ns: float = total_length_ns(too_bad_spans)
 
     # Operations that were sent late. The delays have caused that, so the larger effect counts, and not the sum.
     late_sends = events_of(recording, RateNotKept)
     send_lag_ns = sum(event.lag_ns for event in late_sends)
     sent_late_share = sum(event.late for event in late_sends) / measured.samples  # At worst, all lie in this slice.
-    good_share = max(good_share, sent_late_share)
-    good_ns = max(good_ns, send_lag_ns)
-    bad_share = max(bad_share, DELAY_COST * sent_late_share)
-    bad_ns = max(bad_ns, DELAY_COST * send_lag_ns)
+    too_good_share = max(too_good_share, sent_late_share)
+    too_good_ns = max(too_good_ns, send_lag_ns)
+    too_bad_share = max(too_bad_share, DELAY_COST * sent_late_share)
+    too_bad_ns = max(too_bad_ns, DELAY_COST * send_lag_ns)
 
     # Late messages. They slow every step of the system, which is a factor and not a fixed time.
     extra_per_message_ns = sum(event.mean_ns for event in events_of(recording, MessagesLate))
     extra_per_operation_ns = MAX_HOPS * extra_per_message_ns
     slowdown = 1 + extra_per_message_ns / FASTEST_LINK_NS
     # If they use up a tenth of the timeout, we allow for a tenth of the operations to time out.
-    bad_share += extra_per_operation_ns / to_ns(recording.info.timeout)
-    good_ns += extra_per_operation_ns  # If the last answer before an outage is late, the outage looks shorter.
+    too_bad_share += extra_per_operation_ns / to_ns(recording.info.timeout)
+    too_good_ns += extra_per_operation_ns  # If the last answer before an outage is late, the outage looks shorter.
 
     return _Margins(
-        too_good=_Margin(min(1, good_share), good_ns), too_bad=_Margin(min(1, bad_share), bad_ns), slowdown=slowdown
+        too_good=_Margin(min(1, too_good_share), too_good_ns),
+        too_bad=_Margin(min(1, too_bad_share), too_bad_ns),
+        slowdown=slowdown,
     )
 
 

@@ -70,7 +70,7 @@ def _machine_may_explain(
     if len(_select(threshold, metrics)) > 1:
         return False  # That is a mistake in the file.
     if judged.value is None or not judged.samples:
-        return True
+        return True  # The disturbance may be why nothing was measured.
     metric = load(threshold.metric)
     forbids_violations = getattr(metric, "counts_violations", False) and threshold.max == 0
     if forbids_violations or not getattr(metric, "depends_on_time", True):
@@ -209,6 +209,7 @@ def _rate_advice(threshold: Threshold, value_s: float, width_s: float, demand: D
     limit_s = min(limits_s, key=lambda limit: abs(limit - value_s))
     if demand.has_rate:
         margin_s = max(abs(limit_s - value_s), MIN_MARGIN * limit_s)
+        # For example, bounds 0.2 s apart at 50 operations/s need 100/s to shrink to a margin of 0.1 s. We advise 400/s.
         rate = RATE_HEADROOM * width_s / margin_s * len(demand.calls) * NS_PER_S / demand.phases.end_ns
     else:
         # Without a rate, clients send nothing while they hang, so the measured value says little. Use only the limit.

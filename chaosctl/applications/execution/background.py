@@ -28,7 +28,7 @@ IDLE_NS = 2200 * NS_PER_MS
 MAX_IDLE_WATCHES = 4
 
 MAX_DRAIN_NS = 180 * NS_PER_S
-"""How long a program may work off a table after its start, such as a list of migrations."""
+"""This long after the start of the run, we stop waiting for a program to work off a table."""
 
 DRAINED_AFTER_WATCHES = 2
 """A table counts as worked off if it was not drained any further in this many watches in a row."""
@@ -184,29 +184,33 @@ class Background:
         self._warm_up.work_pause_s = self._harness.work_pause_ns / NS_PER_S
 
     async def _watch_after_work(self) -> _SettledWatch:
-        """Watch repeatedly until the late work of earlier requests is over.
+        """Watch until the application has settled, at most `MAX_IDLE_WATCHES` times, and return the last watch.
 
-        If a table only loses rows in two watches, a program is working it off, and we wait for the end of that too.
+        Work that will end must not be learned as background. Late work, such as a mail after an order, is soon over, so
+        we simply watch again. But a program that works off a table, such as a list of migrations, changes that table
+        in every watch, and so would look settled. We wait for it separately, and keep only the watch from afterwards.
         """
-        services = self._client.system.services.values()
-        # A worker is no server (`kind`), keeps running (not `once`), and serves no requests (`ready`, `endpoints`).
-        has_worker = any(not (each.kind or each.once or each.ready or each.endpoints) for each in services)
-        settle_ns = self._harness.application.settle_ns  # A worker's task may be silent for that long.
-        length_ns = max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
+        length_ns = self._first_watch_length_ns()
         await self._clock.sleep(MIN_WORK_PAUSE_NS)
 
         watches: list[IdleWatch] = []
         was_draining = False
         for _ in range(MAX_IDLE_WATCHES):
             watch = await self.watch(length_ns)
-            drained_before = set().union(*(each.drained_tables for each in watches))
-            if drained_twice := drained_before & watch.drained_tables:
+            if tables := _drained_again(watch, earlier=watches):
                 was_draining = True
-                watch = await self._watch_after_draining(drained_twice, length_ns)
+                watch = await self._watch_after_draining(tables, length_ns)
             watches.append(watch)
             if _has_settled(watches):
                 break
         return _SettledWatch(watches[-1], had_late_work=was_draining or _show_late_work(watches))
+
+    def _first_watch_length_ns(self) -> int:
+        services = self._client.system.services.values()
+        # A worker is no server (`kind`), keeps running (not `once`), and serves no requests (`ready`, `endpoints`).
+        has_worker = any(not (each.kind or each.once or each.ready or each.endpoints) for each in services)
+        settle_ns = self._harness.application.settle_ns  # A worker's task may be silent for that long.
+        return max(IDLE_NS, settle_ns) if has_worker else IDLE_NS
 
     async def _watch_after_draining(self, tables: set[str], length_ns: int) -> IdleWatch:
         """Return a watch from after a program has worked these tables off.
@@ -217,7 +221,8 @@ class Background:
         while True:
             watch = await self.watch(length_ns)
             calm_count = 0 if tables & watch.drained_tables else calm_count + 1
-            if calm_count >= DRAINED_AFTER_WATCHES or self._clock.now_ns() > MAX_DRAIN_NS:
+            since_run_start_ns = self._clock.now_ns()
+            if calm_count >= DRAINED_AFTER_WATCHES or since_run_start_ns > MAX_DRAIN_NS:
                 return watch
 
     def _longest_silence_in_work_ns(self) -> int:
@@ -253,11 +258,19 @@ def with_margin(pause_ns: int) -> int:
     return round(PAUSE_FACTOR * pause_ns)
 
 
+def _drained_again(watch: IdleWatch, earlier: list[IdleWatch]) -> set[str]:
+    """Return the tables that a program is working off, because they only lose rows in a second watch."""
+    drained_before = set[str]().union(*(each.drained_tables for each in earlier))
+    return drained_before & watch.drained_tables
+
+
 def _has_settled(watches: list[IdleWatch]) -> bool:
     """Return whether the last watch is quiet, or changes the same tables as the watch before it."""
     last = watches[-1]
-    is_quiet = not last.changed_tables and not last.has_work
-    return is_quiet or (len(watches) > 1 and last.changed_tables == watches[-2].changed_tables)
+    if not last.changed_tables and not last.has_work:
+        return True
+    # What repeats counts as background even with `has_work`, because a timer may rewrite a request's row for ever.
+    return len(watches) > 1 and last.changed_tables == watches[-2].changed_tables
 
 
 def _show_late_work(watches: list[IdleWatch]) -> bool:

@@ -38,19 +38,19 @@ class Branches:
         self._application = application
         self._client = client
         self._warm_up = warm_up
-        self._ids: dict[str, list[str]] = {}
-        self._earlier: set[_Branch] = set()
+        self._last_ids_by_server: dict[str, list[str]] = {}
+        self._prepared_before_request: set[_Branch] = set()
         self._slowest_recovery_ns = 0
 
     async def begin(self) -> None:
         """Overlook the branches that are prepared now: the next request is not to blame for them."""
-        self._earlier = await self._ask(BranchesQuery())
+        self._prepared_before_request = await self._ask(BranchesQuery())
 
     async def read(self) -> set[_Branch]:
         """Return the branches since `begin` that the application must end by itself."""
         if self._are_ended_by_client():
             return set()
-        return await self._ask(BranchesQuery()) - self._earlier
+        return await self._ask(BranchesQuery()) - self._prepared_before_request
 
     async def wait(self, futile_waits: FutileWaits) -> InDoubt | None:
         """Wait until the branches have ended, and return what is in doubt if they do not."""
@@ -105,8 +105,8 @@ class Branches:
             if result.error:
                 self.error = f"the prepared transactions of {server} cannot be read: {result.error}"
             else:
-                self._ids[server] = result.rows
-        return {(server, each) for server, ids in self._ids.items() for each in ids}
+                self._last_ids_by_server[server] = result.rows
+        return {(server, each) for server, ids in self._last_ids_by_server.items() for each in ids}
 
     def _servers(self) -> list[str]:
         """Return the servers that may have a prepared branch."""
@@ -118,7 +118,7 @@ class Branches:
         # A branch that went to a service which we cannot ask has passed a connection pooler. Any server may be behind
         # the pooler, so we then ask all servers.
         has_pooler = not used.issubset(readable)
-        return [name for name in readable if name in used or name in self._ids or has_pooler]
+        return [name for name in readable if name in used or name in self._last_ids_by_server or has_pooler]
 
     def _are_ended_by_client(self) -> bool:
         """Return whether the scenario is the coordinator: one of its requests ends what another has prepared."""

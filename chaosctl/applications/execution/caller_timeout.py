@@ -5,10 +5,6 @@ call that undoes the payment. Only then does the original call arrive.
 
 That reaction may also come much later, from a *sweeper*: a periodic job that looks for unfinished rows. So we stop
 before `recovery_timeout` only if no reaction is likely any more.
-
-Suppose that `orders` gives up, and that no known poll uses what the request has written. The request is then
-*unattended*, and a long silence shows that no reaction will come, so the hold has done its job. In other cases we may
-stop on a mere guess (`_is_reaction_unlikely`), and `HoldResult.not_outlasted` then says what we waited for in vain.
 """
 
 from itertools import dropwhile
@@ -62,7 +58,15 @@ class CallerTimeout:
         return HoldResult(not_outlasted=f"{caller} gave up, but sent {callee} no retry or compensation {within}")
 
     def _look_for_end(self) -> bool:
-        """Update `_unattended_since_ns`, and return whether the wait is over."""
+        """Update `_unattended_since_ns`, and return whether the wait is over.
+
+        It can end early in three ways:
+
+        - The reaction has come, and has *overtaken* the held call.
+        - The caller has given up, and no known poll uses what the request has written. The request is then
+          *unattended*, and a long silence shows that it is dropped for good. The hold has done its job here too.
+        - A reaction is unlikely. That is a mere guess, so `outlast` reports what we waited for in vain.
+        """
         if self._is_overtaken():
             return True
         polled = self._harness.reference.warm_up.polled
@@ -132,7 +136,10 @@ class CallerTimeout:
         return client.silence_ns() > wait_ns and not any(may_sweep(each, written) for each in recent)
 
     def _only_relays_for_absent_client(self) -> bool:
-        """Return whether the held call is the caller's only commit, and the client has left without an answer."""
+        """Return whether the held call is the caller's only commit, and the client has left without an answer.
+
+        Such a caller has no other commit to keep consistent, and nobody left to answer.
+        """
         caller = self._client.service_of(self._held.source)
         commits_of_caller = [each for each in self._request.messages if each.source == caller and each.asks_to_commit]
         replies = self._attempts.replies

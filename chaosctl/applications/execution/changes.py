@@ -69,6 +69,7 @@ class ChangeWatcher:
         A watch of the idle application has no such IDs.
         """
         await self._read_servers()
+        # `_own_ids` are still those of the previous request, whose rows `_cursors` must see before we forget them.
         follows_request = bool(self._own_ids)  # Not so at the very first reading, in which all rows look new.
         for server in self._servers.values():
             if follows_request:
@@ -176,7 +177,10 @@ class ChangeWatcher:
 
 
 class _Cursors:
-    """Recognizes a number with which a program may note how far it has read a table: the ID of the newest row."""
+    """Recognizes a number with which a program may note how far it has read a table: the ID of the newest row.
+
+    If `outbox` gets a row with ID 8, and `relay.position` goes from 7 to 8, that cell is marked as `newest_of` outbox.
+    """
 
     def __init__(self) -> None:
         self._highest_id_by_table: dict[str, float] = {}

@@ -57,7 +57,12 @@ class _FailedReplica:
 
 @dataclass
 class Failover(ABC):
-    """Carries out the failover that a trial's TOML `table` describes. Call the public methods in order."""
+    """Carries out the failover that a trial's TOML `table` describes. Call the public methods in order.
+
+    A replica first fails (`_fail`), then its fault ends (`bring_back`), and at last it has polled again
+    (`wait_for_return`). `_failed` has what we need for these steps, while `absence` is what the trial records of them.
+    So an `absence` without `_failed` leaves nothing to bring back, as in a follow-up.
+    """
 
     table: FailoverTrial
     trial: Trial
@@ -186,6 +191,7 @@ class _ActiveFailover(Failover):
                         return each.time_ns
             return None
 
+        # Wait for the full timeout only if the program may have a leader, and no trial has waited for this in vain.
         wait_key = f"no takeover after the {self.table.by} of {self._service}"
         is_expected = warm_up.services[self._service].may_have_leader and wait_key not in self.futile_waits
         timeout_ns = application.timeout_ns if is_expected else application.settle_ns
@@ -194,11 +200,16 @@ class _ActiveFailover(Failover):
             self.absence = replace(self.absence, takeover_s=(sign_ns - held.time_ns) / NS_PER_S)
         else:
             self.futile_waits.add(wait_key)
-            lease_end_s = self._harness.watcher.latest_time_s(warm_up.services[self._service].leases)
-            left_s = lease_end_s - time.time()
-            if left_s > 0:
-                away_s = (self._clock.now_ns() - failed.failed_ns) / NS_PER_S
-                self.absence = replace(self.absence, lease_s=left_s + away_s)
+            self._note_lease_left(failed, self.absence)
+
+    def _note_lease_left(self, failed: _FailedReplica, absence: Absence) -> None:
+        """If the lease has still not expired, record how long it had left when the replica failed."""
+        warm_up = self._harness.reference.warm_up
+        lease_end_s = self._harness.watcher.latest_time_s(warm_up.services[self._service].leases)
+        left_s = lease_end_s - time.time()
+        if left_s > 0:
+            away_s = (self._clock.now_ns() - failed.failed_ns) / NS_PER_S
+            self.absence = replace(absence, lease_s=left_s + away_s)
 
 
 class _StandbyFailover(Failover):

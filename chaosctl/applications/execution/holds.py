@@ -87,7 +87,7 @@ class Hold:
             return HoldResult()
         return HoldResult(hung_s=self._timeout_ns / NS_PER_S)
 
-    # At its end. Each method takes the result so far, and returns it with what it has seen.
+    # At its end. Both public methods take the result so far, and return it with what they have seen.
 
     def release(self, result: HoldResult) -> HoldResult:
         """Let the held messages go on.
@@ -99,13 +99,19 @@ class Hold:
         if held and self.trial.until:
             result = replace(result, held_s=round((self._clock.now_ns() - held.time_ns) / NS_PER_S, 1))
         elif held:
-            earlier = [each for each in self._client.activity_since(self._since_ns) if each.id < held.id]
-            calls = [each for each in earlier if each.is_refusable]  # The requests over HTTP, and the mails.
-            timed_out_call = next((each.label for each in (*calls, held) if each.is_abandoned), "")
-            result = replace(result, timed_out_call=timed_out_call)
+            result = replace(result, timed_out_call=self._timed_out_call(held))
         self.is_released.set()
         self.fault.end()
         return result
+
+    def _timed_out_call(self, held: LabelledMessage) -> str:
+        """Return the label of the first call up to `held` that was given up, or "" if there is none.
+
+        Earlier calls count because they may wait for `held`, as a POST to a program waits for that program's COMMIT.
+        """
+        earlier = [each for each in self._client.activity_since(self._since_ns) if each.id < held.id]
+        calls = [each for each in earlier if each.is_refusable]  # The requests over HTTP, and the mails.
+        return next((each.label for each in (*calls, held) if each.is_abandoned), "")
 
     async def wait_for_answers(self, result: HoldResult) -> HoldResult:
         """Wait until the calls that were held have done their work. Nobody else waits for them any more."""

@@ -103,7 +103,7 @@ class Injector:
         return hold.first_message()
 
     async def _outlast_timer(self, held: LabelledMessage, hold: Hold, futile_waits: FutileWaits) -> HoldResult:
-        """Wait for what `until` names."""
+        """Wait for what `until` names: a recovery, a timer, or else the caller's timeout or compensation."""
         attempts, harness = self._attempts, self._harness
         if self._trial.until == "recovery":
             return await hold.outlast_recovery(held)

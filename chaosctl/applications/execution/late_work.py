@@ -43,13 +43,17 @@ class _Look(NamedTuple):
     outcome: Waiting
     """What the trial records if this look is the last."""
     key: str = ""
-    """The name of this wait among the futile waits. It is *cut short* if an earlier trial has made it in vain."""
+    """What we wait for: the oracle's cause, and the names of the queues with pending work."""
     is_over: bool = False
 
 
 @dataclass
 class LateWork:
-    """One trial's wait for late work. If the wait is in vain, it adds its key to `futile_waits`."""
+    """One trial's wait for late work.
+
+    One bug may make dozens of trials wait for the same mail. So a wait that runs out adds its key to `futile_waits`.
+    A later trial whose look has that key is *cut short*: it waits only briefly, and causes no restart.
+    """
 
     trial: Trial
     attempts: Attempts

@@ -38,6 +38,7 @@ from chaosctl.applications.reference.comparison import tables_of
 from chaosctl.applications.reference.process_names import proven_names
 
 SERIES_LENGTH = 5
+"""The number of runs from which we learn which values vary by chance."""
 
 
 class _RunsToAdd(NamedTuple):
@@ -76,6 +77,7 @@ class LaterRuns:
     def _runs_to_add(
         self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong
     ) -> Iterable[_RunsToAdd]:
+        """Return few runs if the oracle saw no difference, and more if chance may explain one that it saw."""
         # One run is enough to show lasting harm, or the name of a new process.
         each_step_once = [_RunsToAdd(SerialOrder([step])) for step in dict.fromkeys(steps)]
         if not isinstance(advice, SampleAgain) or not advice.differs_in:

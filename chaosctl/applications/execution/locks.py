@@ -85,17 +85,23 @@ async def find_lock(
             under_lock.append(each)
     if lock is None:
         return None
-    ends_with_release = len(under_lock) > 1 and under_lock[-1].write.message.writes == [lock.name]
-    if ends_with_release:
-        under_lock.pop()
 
-    # A lock mostly guards a read and the write that relies on it. Without such a pair, take the last writes.
-    after_read = [each for each in under_lock if each.write.follows_read]
-    guarded = (after_read or under_lock[::-1])[:MAX_GUARDED_WRITES]
+    guarded = _guarded_writes(under_lock, lock)
     tokens: set[tuple[str, str]] = set()
     for each in guarded:
         tokens.update(fencing_tokens(lock.name, each.reading.changes, end.changes))
     return replace(lock, guarded=[each.write.message for each in guarded], tokens=sorted(tokens))
+
+
+def _guarded_writes(under_lock: list[_ObservedWrite], lock: KnownLock) -> list[_ObservedWrite]:
+    """Of the writes that came while the lock was held, return the few that most likely rely on it."""
+    ends_with_release = len(under_lock) > 1 and under_lock[-1].write.message.writes == [lock.name]
+    if ends_with_release:
+        under_lock = under_lock[:-1]
+
+    # A lock mostly guards a read and the write that relies on it. Without such a pair, take the last writes.
+    after_read = [each for each in under_lock if each.write.follows_read]
+    return (after_read or under_lock[::-1])[:MAX_GUARDED_WRITES]
 
 
 def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
@@ -157,11 +163,11 @@ async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -
     readings: dict[int, _Reading] = {}
     written_s: dict[str, float] = {}
     counts: Counter[object] = Counter()
-    turn = trio.Lock()
+    reading_lock = trio.Lock()
 
     async def read(message: LabelledMessage, position: int, written_before_s: dict[str, float]) -> None:
         with client.pausing(message):
-            async with turn:
+            async with reading_lock:
                 readings[position] = _Reading(
                     await watcher.read(), watcher.new_times_s(), time.time(), written_before_s
                 )

@@ -107,8 +107,10 @@ class MoreReferences:
         later_run = await self._later_runs.repeat_requests(trial, steps, advice)
 
         fault = trial.fault
-        if self._is_first_crash(fault) and _has_other_data(next_step(replace(trial, later_run=later_run), reference)):
-            await self._observe_restart(fault)
+        if self._is_first_crash(fault):
+            advice = next_step(replace(trial, later_run=later_run), reference)
+            if _has_other_data(advice):
+                await self._observe_restart(fault)
         return later_run
 
     async def _observe_timers(self, wrong_tables: Sequence[str]) -> None:

@@ -93,6 +93,7 @@ class Template(NamedTuple):
 
     @property
     def needs_donor(self) -> bool:
+        """Whether the requests still differ in something other than their places and tokens."""
         return len({_TOKEN.sub("", text) for text in self.texts}) > 1
 
 
@@ -274,6 +275,7 @@ def _donated(template: Template, donor: Transcript) -> str:
     for mark, place in template.place_by_mark.items():
         if value := values.get(place.source):
             text = place.marked(text, value, mark)
+        # If the donor lacks an uncertain place, we take the earlier matches for chance, and keep its own value.
         if place.is_certain and mark not in text:
             raise Unpredictable("it does not always use a value of {} in the same way", place.source.step)
     return text

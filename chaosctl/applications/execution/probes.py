@@ -48,6 +48,8 @@ class Probes:
     """The probes after one trial, or of all requests if `trial` is None. `say` tells the user about a long wait."""
 
     def __init__(self, harness: Harness, trial: Trial | None, say: Callable[[str], None]) -> None:
+        # The probe of `_request_to_read` leaves its changes in `_observed_run`. A failed round clears both for good,
+        # because the late work of its probes could mix with those changes.
         self._observed_run: ObservedRun | None = None
         self._request_to_read = trial.requests[0] if trial and _ends_cleanly(trial, harness.reference) else None
         self._trial = trial
@@ -70,6 +72,7 @@ class Probes:
         if not unserved:
             await self._let_burst_drain()
             return ProbeResult(None, self._observed_run)
+        # `find_outage` has given up and restarted the programs, so we probe them once more.
         did_restart_help = not await self._unserved_after(recovery.work_timeout_ns)
         await self.let_backlog_drain()
         failure = unserved[0]
@@ -86,7 +89,7 @@ class Probes:
         step_timeout_ns = self._client.wait_limit_ns
         if not (unserved := await self._send_round(step_timeout_ns)):
             return []
-        self._observed_run = self._request_to_read = None  # No probe may serve as a reference run any more.
+        self._observed_run = self._request_to_read = None
         self._say("waiting for the application to recover")
         while unserved and self._clock.now_ns() < deadline_ns:
             await self._clock.sleep(BACKOFF_NS)

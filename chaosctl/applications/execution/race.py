@@ -33,7 +33,7 @@ class _DuringHold(NamedTuple):
     """What has happened until the first request was released."""
 
     held: LabelledMessage | None
-    of_other_nodes: list[LabelledMessage]
+    before_second: list[LabelledMessage]
     """The messages before the second request was sent, such as those of a replica that takes over."""
     of_second: list[LabelledMessage]
     """The messages from then on."""
@@ -61,18 +61,19 @@ class RaceRun:
 
     async def run(self) -> Injection:
         """Send both requests, and return the fields of the record that describe a race."""
-        log = await self._send_both()
+        during_hold = await self._send_both()
         replies = self._reply_by_position
         self._attempts.replies.extend(replies[position] for position in sorted(replies))
 
-        after_release = self._client.activity_since(log.released_ns)
-        has_overlapped = log.has_overtaken or _second_got_shared_connection(log.held, after_release)
-        second_messages = log.of_other_nodes + log.of_second
-        result = log.result
+        after_release = self._client.activity_since(during_hold.released_ns)
+        has_overlapped = during_hold.has_overtaken or _second_got_shared_connection(during_hold.held, after_release)
+        # A takeover also races with the held request.
+        second_messages = during_hold.before_second + during_hold.of_second
+        result = during_hold.result
         # If the second request was answered only after the release, the messages of both requests are mixed from then
         # on. Otherwise they are those of the first, and show whether its late writes were accepted.
-        if SECOND in replies and replies[SECOND].row.time > log.released_ns:
-            second_messages += _rest_of_second(log.of_second, after_release, replies[SECOND])
+        if SECOND in replies and replies[SECOND].row.time > during_hold.released_ns:
+            second_messages += _rest_of_second(during_hold.of_second, after_release, replies[SECOND])
         elif self._lock_expiry and result.expired_lock:
             result = replace(result, has_stale_write=self._lock_expiry.has_stale_write(after_release))
         return Injection(
@@ -97,17 +98,12 @@ class RaceRun:
             held = hold.first_message()
             if self._failover and held:
                 await self._failover.during_hold(held)
-            of_other_nodes = _of_other_nodes(held, self._client.activity_since(stalled_ns))
+            before_second = _of_other_nodes(held, self._client.activity_since(stalled_ns))
 
             second_sent_ns = self._clock.now_ns()
             if fault.has_struck:
                 nursery.start_soon(self._send, SECOND)
-                await self._wait_for_second(second_sent_ns)
-                is_long_hold = hold.trial.until and not result.not_outlasted  # See the table in `holds.py`.
-                if is_long_hold:
-                    await self._wait_for_all_work_of_second(second_sent_ns)
-                if self._lock_expiry and result.expired_lock:
-                    result = self._lock_expiry.confirm(self._attempts.steps[SECOND], second_sent_ns)
+                result = await self._let_second_run(second_sent_ns, result)
             of_second = self._client.activity_since(second_sent_ns)
             has_overtaken = _has_overtaken(held, of_second, is_answered=SECOND in replies)
 
@@ -116,12 +112,26 @@ class RaceRun:
                 self._failover.bring_back()
             result = hold.release(result)
         await fault.wait_for_end()
-        return _DuringHold(held, of_other_nodes, of_second, has_overtaken, released_ns, result)
+        return _DuringHold(held, before_second, of_second, has_overtaken, released_ns, result)
 
     async def _send(self, position: int) -> None:
         request, step = self._attempts.requests[position], self._attempts.steps[position]
         replica = self._failover.entry_for(step.program) if self._failover else position
         self._reply_by_position[position] = await self._client.send(request, replica, patience_s=self._hold.patience_s)
+
+    async def _let_second_run(self, sent_ns: int, result: HoldResult) -> HoldResult:
+        """Wait for the second request, and return the hold's result with what that request shows about the lock.
+
+        A plain race releases the first request as soon as the second seems to wait for it. A hold with `until` stands
+        for a long stall (`holds.py`), so the second request gets the time for all its work, unless the hold has failed.
+        """
+        await self._wait_for_second(sent_ns)
+        has_hold_failed = bool(result.not_outlasted)
+        if self._hold.trial.until and not has_hold_failed:
+            await self._wait_for_all_work_of_second(sent_ns)
+        if self._lock_expiry and result.expired_lock:
+            return self._lock_expiry.confirm(self._attempts.steps[SECOND], sent_ns)
+        return result
 
     async def _wait_for_second(self, since_ns: int) -> None:
         """Wait until the second request of a race has ended, or seems to wait for the first."""

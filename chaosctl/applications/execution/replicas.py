@@ -31,6 +31,7 @@ class IdleCalls:
     only_standby: set[MessageKind] = field(default_factory=set)
     """The polls that the active replica has not sent."""
     lease_writes: set[MessageKind] = field(default_factory=set)
+    """The calls that write the lease, such as UPDATE leases."""
 
     @property
     def has_standby(self) -> bool:
@@ -132,12 +133,15 @@ class Replicas:
         return sorted({kind.dest for kind in self.idle_calls[name].lease_writes | self.lease_requests(name)})
 
     def lease_requests(self, name: str) -> set[MessageKind]:
-        """Return the polls with which a standby most likely asks for the lease, if the program has one."""
+        """Return the polls with which a standby most likely asks for the lease, if the program has a standby.
+
+        The best guess is a poll that writes the lease, then one that only standbys send, and then any that they send.
+        """
         if not self.idle_calls[name].has_standby:
             return set()
-        polls = self._polls_of_program(name) - self.idle_calls[name].only_active
-        writing_lease = polls & self.idle_calls[name].lease_writes
-        return writing_lease or self.idle_calls[name].only_standby or polls
+        standby_polls = self._polls_of_program(name) - self.idle_calls[name].only_active
+        writing_lease = standby_polls & self.idle_calls[name].lease_writes
+        return writing_lease or self.idle_calls[name].only_standby or standby_polls
 
     async def active_first(self, name: str) -> list[str]:
         """Return the replicas of a program, with the currently active replica first and the standbys last.

@@ -6,6 +6,10 @@ would.
 A scenario may also fail because chaosctl has sent a request twice, or kept an answer for long. That is no bug of the
 application. What a trial does to the scenario apart from the fault is its *treatment*, and a failure counts only if the
 scenario passes the same treatment without the fault.
+
+For example, a trial loses the answer to "POST /orders", the retry gets 200 in place of 201, and an assertion fails in
+`finish`. `confirm` then sends that request twice without a fault. If the scenario fails again, the failure is dropped,
+and later trials with that treatment do not finish the scenario at all.
 """
 
 from collections.abc import Sequence
@@ -45,7 +49,7 @@ class ScenarioCheck:
         """Run the scenario to its end, if it has got answers that it expects. A failure still needs `confirm`."""
         if not self._has_expected_answers(trial, iterations.steps):
             return ScenarioResult()
-        is_known_to_fail_anyway = not self._passes.get(_treatment(trial), True)
+        is_known_to_fail_anyway = not self._passes.get(_treatment(trial), True)  # An untried one may pass.
         if is_known_to_fail_anyway:
             return ScenarioResult(fails_if_repeated=trial.is_retried)
         may_work_be_slow = trial.may_break_something and not trial.waiting.pending
@@ -90,6 +94,7 @@ class ScenarioCheck:
         return not any(self.harness.reference.has_failed(step.name, answer) for step, answer in answered)
 
     def _has_failed(self, trial: Trial) -> bool:
+        """Return whether the last answer to the request is a failure, whatever the scenario makes of it."""
         return self.harness.reference.has_failed(trial.requests[0], trial.answers[-1])
 
     async def _passes_without_fault(self, steps: list[ScenarioStep], trial: Trial) -> bool:
@@ -98,7 +103,7 @@ class ScenarioCheck:
             passes = self._passes_if_repeated if trial.is_retried else self._passes_in_each_order
             with suppress(Diverged):  # The application does not work at the moment, so a later trial tries again.
                 self._passes[_treatment(trial)] = await passes(steps, trial)
-        return self._passes.get(_treatment(trial), False)
+        return self._passes.get(_treatment(trial), False)  # Without proof, the failure must not count.
 
     async def _passes_if_repeated(self, steps: list[ScenarioStep], trial: Trial) -> bool:
         """Return whether the scenario passes if its request is sent twice without a fault.

@@ -28,7 +28,11 @@ MAX_PERIOD_NS = 65 * NS_PER_S
 
 
 class SlowTimers:
-    """Tests the possible ticks of one instance. `say` shows what it waits for."""
+    """Tests the possible ticks of one instance. `say` shows what it waits for.
+
+    A possible tick is tested at most twice. The watches of the warm-up are short, and may miss a slow timer. So a tick
+    in `tested_in_warm_up` still gets one long watch if it could explain a trial that went wrong.
+    """
 
     def __init__(self, harness: Harness, background: Background, say: Callable[[str], None]) -> None:
         self.tested_in_warm_up: set[MessageKind] = set()
@@ -36,6 +40,7 @@ class SlowTimers:
         self.no_ticks: set[MessageKind] = set()
         """The possible ticks that did not come during the long watch after a trial, here or on another instance."""
         self._tested_after_trials: set[MessageKind] = set()
+        """The possible ticks that have had the long watch on this instance, whether they came or not."""
         self._background = background
         self._say = say
         self._client = harness.client
@@ -97,13 +102,13 @@ class SlowTimers:
 
         Such a tick writes to one of `wrong_tables`, and to nothing that a request usually writes to.
         """
-        used: set[str] = set()
+        written_by_requests: set[str] = set()
         for message in self._warm_up.all_messages():
-            used.update(message.writes)
-            used.add(message.dest)
+            written_by_requests.update(message.writes)
+            written_by_requests.add(message.dest)  # A call to a stub counts as a write to that stub.
         ticks = set()
         for kind, written in self._possible_ticks(self._client.messages_since(0)).items():
-            if used.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables):
+            if written_by_requests.isdisjoint(written) and any(is_among(table, written) for table in wrong_tables):
                 ticks.add(kind)
         return ticks - (self._tested_after_trials | self.no_ticks)
 
@@ -114,9 +119,9 @@ class SlowTimers:
         # A timer that has already ticked cannot have a longer period than its program has been running, so the length
         # of the run so far bounds the wait.
         timeout_ns = min(MAX_PERIOD_NS, with_margin(self._clock.now_ns()))
-        usual = {MessageKind(each.source, each.dest, each.label) for each in self._warm_up.all_messages()}
+        kinds_of_requests = {MessageKind(each.source, each.dest, each.label) for each in self._warm_up.all_messages()}
         watch = await self._background.watch_until(ticks, timeout_ns)
-        self._ignore_ticks(watch, ticks, usual)
+        self._ignore_ticks(watch, ticks, kinds_of_requests)
         self.no_ticks |= ticks.difference(map(self._client.kind_of, watch.messages))
 
     # At both times.

@@ -1,4 +1,9 @@
-"""Turns the changed rows of an SQL server into `Change`s."""
+"""Turns the changed rows of an SQL server into `Change`s, which can be compared between two runs of a request.
+
+Raw rows cannot, because each run has other IDs and times. So a `Flattener` turns a row into *cells*, in which a
+request's ID is "<id>", for example. This module adds what needs the layout of a table: which row has changed, and to
+which row a foreign key points.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
@@ -148,7 +153,7 @@ def _which_row(layout: TableRows, old: Row | None, new: Row | None, fields: dict
 
 
 def _as_text(value: object) -> str:
-    return str(value).removesuffix(".0")
+    return str(value).removesuffix(".0")  # A number in a cell is a float, but 17.0 must match the 17 in a row.
 
 
 def _as_reference(cell: Cell) -> Cell:

@@ -75,6 +75,15 @@ class TimerWatch:
     """Watches for timers during one hold, in a request that was sent at `since_ns`.
 
     `held` is a statement of a transaction, or the answer which confirms that a program has claimed a job.
+
+    `outlast` looks again and again, and the hold ends in one of four ways:
+
+        a timer checks back or changes the rows    outlasted, once its further rounds are over
+        a sweeper waits for the held locks         outlasted, because it cannot act until the hold ends
+        the held program hangs up                  not outlasted
+        the time is up (`_limit_ns`)               not outlasted, and later holds wait only briefly for this timer
+
+    Just after the hold begins, other programs may still do the request's *usual work*, which must not pass for a timer.
     """
 
     def __init__(self, held: LabelledMessage, request: KnownRequest, harness: Harness, since_ns: int) -> None:

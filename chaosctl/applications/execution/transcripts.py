@@ -1,5 +1,6 @@
 """The requests and answers of an iteration, taken apart so that `prediction.py` can search them for values.
 
+An *iteration* is one pass through the user's scenario, such as "log in, order, pay", and each request in it is a step.
 A request as a whole becomes one text, in which values can be replaced. The messages before it become named fields.
 """
 
@@ -27,8 +28,18 @@ LOGIN_MARK = "\0"
 
 _DELIMITED_WORD = re.compile(r"[^\s/?&=;,\"']+")
 ALPHANUMERIC_WORD = re.compile(r"[A-Za-z0-9]+")
-TIME = re.compile(r"(?:\d{4}-\d\d-\d\d.)?\d\d(?:(?::|%3A)\d\d){1,2}(\.\d*[1-9])?[.0]*Z?|\b[12]\d{9}\b(\.\d*[1-9])?")
-"""Such as 2025-01-31T12:00:00Z, 12:00, or seconds since 1970. The groups capture a fraction of a second, if any."""
+
+TIME = re.compile(
+    r"(?:\d{4}-\d\d-\d\d.)?"  # An optional date: 2025-01-31T
+    r"\d\d(?:(?::|%3A)\d\d){1,2}"  # 12:00 or 12:00:00. A URL has %3A for the colon.
+    r"(\.\d*[1-9])?[.0]*Z?"  # An optional fraction, its trailing zeros, and the zone.
+    r"|\b[12]\d{9}\b(\.\d*[1-9])?"  # Or else seconds since 1970, with an optional fraction.
+)
+"""Finds times, which we do not split into words, because the 17 of 12:17:00 could be mistaken for the ID 17.
+
+The groups capture a fraction of a second other than zero. Without one, two times may well be equal by chance.
+"""
+
 _BASIC_LOGIN = re.compile(r"Basic ((?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?)")
 _FIELDS_IN_TEXT = (
     re.compile(r'name="([^"]{1,100})"[^>]{0,300}?(?:value|content)="([^"]*)"'),
@@ -93,31 +104,40 @@ def _encoded_login(header: str) -> str:
 def values_before(transcript: Transcript, later: int) -> dict[MessageField, str]:
     """Return each field of the requests and answers before step `later`, and also each single word of those fields.
 
-    A scenario may use only a part of a field. So "/orders/A-17" is also split, at level 0 by delimiters and at level 1
-    by all punctuation. The names only have to be the same in each iteration:
-
-        location#1[0.1]    "A-17"            the word at level 0 and position 1
-        location#1[1.2]    "17"
-        location#1         "/orders/A-17"    the first field of its message with the name "location"
-
     The result is in the order of the messages, and each whole field follows its words.
     """
-    # The ID and the addresses of an iteration are known from its start, so they count as part of its first request.
-    fields = {MessageField(0, is_answer=False, name="id"): transcript.id} | _sent_fields(transcript)
-    fields |= {
-        MessageField(0, is_answer=False, name=f"{name} address"): at for name, at in transcript.addresses.items()
-    }
-    fields |= _received_fields(transcript)
-
-    values = {}
+    fields = _all_fields(transcript)
     earlier = [field for field in fields if field.step < later]
+    values: dict[MessageField, str] = {}
     for field in sorted(earlier, key=lambda each: (each.step, each.is_answer)):
-        text = TIME.sub(" ", fields[field][:MAX_SPLIT_CHARS])
-        for level, pattern in enumerate((_DELIMITED_WORD, ALPHANUMERIC_WORD)):
-            for position, word in enumerate(pattern.findall(text)):
-                values[field._replace(name=f"{field.name}[{level}.{position}]")] = word
+        values |= _words_of(field, fields[field])
         values[field] = fields[field]
     return values
+
+
+def _words_of(field: MessageField, value: str) -> dict[MessageField, str]:
+    """Return each word of a value as a field of its own, because a scenario may use only a part of the value.
+
+    Level 0 splits by delimiters, and level 1 by all punctuation. The names only have to be the same in each iteration.
+    If the field "location#1" is "/orders/A-17", its words include:
+
+        location#1[0.1]    "A-17"    the word at level 0 and position 1
+        location#1[1.2]    "17"
+    """
+    text = TIME.sub(" ", value[:MAX_SPLIT_CHARS])
+    words = {}
+    for level, pattern in enumerate((_DELIMITED_WORD, ALPHANUMERIC_WORD)):
+        for position, word in enumerate(pattern.findall(text)):
+            words[field._replace(name=f"{field.name}[{level}.{position}]")] = word
+    return words
+
+
+def _all_fields(transcript: Transcript) -> dict[MessageField, str]:
+    # The ID and the addresses of an iteration are known from its start, so they count as part of its first request.
+    fields = {MessageField(0, is_answer=False, name="id"): transcript.id} | _sent_fields(transcript)
+    for program, address in transcript.addresses.items():
+        fields[MessageField(0, is_answer=False, name=f"{program} address")] = address
+    return fields | _received_fields(transcript)
 
 
 def _sent_fields(transcript: Transcript) -> dict[MessageField, str]:
@@ -144,7 +164,7 @@ def _received_fields(transcript: Transcript) -> dict[MessageField, str]:
 
 
 def _fields(head: list[tuple[str, str]], body: bytes) -> Iterator[tuple[str, str]]:
-    """Yield the values of one message, each with a name of its own."""
+    """Yield the values of one message, each with a name of its own: "path#2" is the second one named "path"."""
     text = body[:MAX_CHARS].decode(errors="replace")
     try:
         in_body = list(_leaves(json.loads(text), "body"))

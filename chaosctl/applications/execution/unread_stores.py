@@ -67,17 +67,15 @@ class UnreadStores:
                 **dict.fromkeys(sorted(files_by_step[step]), "is a SQLite file"),
             }
         used = {name for request in warm_up.requests for name in request.unread_stores}
-        if others := sorted((_names(files) | self._harness.watcher.hidden) - used):
+        if unused := sorted((_names(files) | self._harness.watcher.hidden) - used):
             warm_up.notes.append(
-                f"Stores that cannot be read, and that no request was seen to write: {', '.join(others)}."
+                f"Stores that cannot be read, and that no request was seen to write: {', '.join(unused)}."
             )
         # Unlike a note, a gap prevents a pass.
         warm_up.gaps += self._client.traffic.tls_problems(self._since_ns)
-        if not used:
-            return
-        for name in await self._sources_of_effects(files):
-            for request in warm_up.requests:
-                request.unread_stores.pop(name, None)
+        # Some of these stores are seen after all, through an effect. Finding out which takes queries.
+        if used:
+            await self._drop_sources_of_effects(files)
 
     # Services and tables.
 
@@ -166,6 +164,11 @@ class UnreadStores:
         return names
 
     # Effects.
+
+    async def _drop_sources_of_effects(self, files: Files) -> None:
+        for name in await self._sources_of_effects(files):
+            for request in self._warm_up.requests:
+                request.unread_stores.pop(name, None)
 
     async def _sources_of_effects(self, files: Files) -> set[str]:
         """Return the stores from which the declared effects are read.

@@ -233,7 +233,10 @@ class WarmUp(Record, kw_only=True):
     idle_stamped: list[str] = []
     """The tables in which the idle application only sets a time to now, which makes no `Change`."""
     process_names: list[ProcessName] = []
-    """Only those that the reference runs do not show. They are added later, as when another instance finds one."""
+    """Where rows name a process, if the reference runs do not prove that by themselves.
+
+    The runner adds these after the warm-up, for example when another instance has found one.
+    """
     effects: dict[str, KnownEffect] = {}
     tables: list[str] = []
     """The tables that chaosctl reads."""

@@ -5,8 +5,10 @@ Most differences are just the old and the new value. Four cases need more:
     from             to            path              old       new
     price: "$10"     "$12"         price.step        None      2
     tags: ["a"]      ["a", "b"]    tags[]            ""        "b"         only what it has lost, and what it has gained
-    the same                       tags.(entries)    None      checksum    the cells forget which values form one item
+    tags: ["a"]      ["a", "b"]    tags.(entries)    None      checksum    the cells forget which values form one item
     owner: one ID    another       owner             "<id>"    "<id>"      kept, although both look the same
+
+The checksum tells [{x: 1, y: 2}, {x: 3, y: 4}] from [{x: 1, y: 4}, {x: 3, y: 2}], which have the same x and y values.
 """
 
 import re

@@ -1,4 +1,8 @@
-"""What runs on a worker of a Dask cluster, and the channel through which it talks to cluster.py."""
+"""What runs on a worker of a Dask cluster, and the channel through which it talks to cluster.py.
+
+The search sends the `Job`, and then orders or STOP. The worker runs the job as a `LocalInstance`, and sends back its
+reports. The last report is `InstanceEnded`, which carries the run's folder as an archive.
+"""
 
 import asyncio
 import os
@@ -77,7 +81,7 @@ class DaskChannel:
 async def check_on_worker(job: Job) -> str:
     """Return why this machine cannot run the job, or ""."""
     reports: queue.SimpleQueue[Report | InstanceEnded] = queue.SimpleQueue()
-    LocalInstance(replace(job, task="check"), reports.put)
+    LocalInstance(replace(job, task="check"), reports.put)  # It starts at once, and ends by itself.
     ended = await asyncio.to_thread(wait_for_end, reports)  # We must not block the worker's event loop.
     return ended.failure.error if ended.failure else ""
 

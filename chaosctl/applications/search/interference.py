@@ -3,6 +3,15 @@
 Each instance has its own servers and data, but its programs may still use a fixed port or file. There are three signs:
 an instance reports it (`sharing.py`), a second instance does not start, or its warm-up differs from that of the first.
 The trials that may have been disturbed are then run again, and the search goes on with fewer instances.
+
+A `Worker` stands for one instance. Its duty is to run the trials of the plan, or to repeat the suspects among them.
+It goes through these states, and the pool lists it as follows:
+
+    has_machine -> scenario_passed -> warmed_up -> is_admitted -> is_leaving -> has_ended
+    |---------------- starting ---------------|    runs trials
+    |---------------------- pool.active() -------------------|
+    |---------------------- pool.present() --------------------------------|
+    |---------------------- pool.workers -----------------------------------------------|
 """
 
 import time
@@ -136,8 +145,8 @@ class InterferenceGuard:
             worker.is_disturbed = True
             worker.results = [result for result in worker.results if result.trial.name not in doubtful]
             if worker.has_ended:
-                # Even earlier trials may not count in a disturbed run, which only its recording shows
-                # (`counted_trials`).
+                # This reads back only the trials that we have just kept, and may drop more: in a disturbed run, even
+                # earlier trials may not count, which only the recording shows (`counted_trials`).
                 worker.results = self._bookkeeper.recorded_results(worker)
             else:
                 worker.dismiss(is_urgent=True)

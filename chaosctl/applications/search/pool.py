@@ -52,7 +52,11 @@ TURN_S = 0.2
 
 
 class WorkerPool:
-    """All workers of a search."""
+    """All workers of a search.
+
+    A worker is `active` until it begins to leave, and `present` until its process is gone. In between it takes no
+    trials, but still needs memory. It stays in `workers` even afterwards, because it holds its results.
+    """
 
     def __init__(self, job: Job, cluster: Cluster | None, worker_count: int | None, bookkeeper: Bookkeeper) -> None:
         """Without a `worker_count`, the size of the cluster or the load of this machine limits the pool."""
@@ -260,5 +264,6 @@ def _has_failed(worker: Worker, ended: InstanceEnded, reported_count: int) -> bo
         return False
     if not worker.is_leaving:  # It has ended unasked.
         return True
+    # It was leaving anyway. An error counts only if it has run trials, because dismissing interrupts a warm-up.
     has_lost_results = len(worker.results) < reported_count
     return has_lost_results or bool(ended.failure and worker.results)

@@ -29,6 +29,7 @@ class StopReason(NamedTuple):
 
     text: str
     stops_repetitions: bool = False
+    """Whether suspects are no longer repeated either. Otherwise only the trials of the plan stop."""
 
 
 class StopRule:
@@ -44,6 +45,7 @@ class StopRule:
         # spite of them, so it never ends early.
         self._may_end_early = options.seconds is None and not options.is_thorough and not expect.accept
         self.earlier_result_count = len(pool.results(Duty.PLAN))
+        """How many results `--resume` has read back. They do not count against `--limit`."""
         self._first_trial_s: float | None = None
 
     def note_trial_begun(self) -> None:
@@ -73,6 +75,7 @@ class StopRule:
             return False
         confirmed = [done.suspect for _, done in self._pool.results(Duty.REPEAT) if done.suspect]
         has_certain_bug = any(not suspect.symptom.doubt for suspect in confirmed)
+        # If no trial is waiting, the search is about to complete its plan, so we let it finish.
         return has_certain_bug and bool(self._pool.waiting_trials())
 
     def must_end_running_trials(self) -> bool:

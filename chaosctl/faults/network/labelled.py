@@ -127,13 +127,18 @@ def has_label(label: str, wanted: str) -> bool:
 
 
 def common_label(first: str, second: str) -> str | None:
-    """Return the label that fits both, if they differ only in parts of a path or a key, such as a random word."""
+    """Return the label that fits both, if they differ only in parts of a path or a key, such as a random word.
+
+    `SET user:ada` and `SET user:bob` give `SET user:*`. But `SET ada` and `GET ada` give None.
+    """
+    # Separators and words alternate: ["", "SET", " ", "user", ":", "ada", ""].
     first_words, second_words = re.split(f"({LABEL_WORD})", first), re.split(f"({LABEL_WORD})", second)
     if len(first_words) != len(second_words):
         return None
     words = [word if word == other else "*" for word, other in zip(first_words, second_words, strict=True)]
     for position, word in enumerate(words):
         is_word = position % 2 == 1
-        if word != first_words[position] and not (is_word and words[position - 1].endswith((":", "/", "."))):
+        is_in_path_or_key = is_word and words[position - 1].endswith((":", "/", "."))
+        if word != first_words[position] and not is_in_path_or_key:
             return None
     return "".join(words)

@@ -79,7 +79,7 @@ class Network:
         self._rank_factors: dict[LinkEnds, int] = {}  # A random number for each link. See `rank`.
         self._ordered = OrderedLinks() if table.ordered else None
         self._effects: list[Effect] = []
-        self._cuts: list[Effect] = []  # A subset of the effects.
+        self._cuts: list[Effect] = []  # Those of `_effects` that are cuts, because each arrival must check them.
         self._packet_network: PacketNetwork | None = None
 
         # What the TCP proxy and the runner tell each other about connections.
@@ -144,10 +144,13 @@ class Network:
         delay_ns = 0
         ending: Interception | None = None
         for effect in self._effects:
-            # A burst of resets wants only the messages that carry the ID of a client's request. A status can answer
-            # only an HTTP request or a mail. We ask `selects` last, because it also counts the message.
-            is_unfit = (effect.needs_id and not labelled.ids) or (effect.status and not labelled.is_refusable)
-            if not effect.selects_by_label or is_unfit or not effect.selects(message):
+            if not effect.selects_by_label:
+                continue
+            if effect.needs_id and not labelled.ids:  # A burst of resets wants only the messages of clients' requests.
+                continue
+            if effect.status and not labelled.is_refusable:  # A status can answer only an HTTP request or a mail.
+                continue
+            if not effect.selects(message):  # This comes last, because unlike `matches`, it also counts the message.
                 continue
             if effect.status:
                 labelled.refusal_status = effect.status

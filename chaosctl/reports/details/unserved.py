@@ -50,6 +50,7 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
 def costly_default(run: StoredRun) -> str:
     """Return a clause if the main reason for unserved operations is a timeout left at its default. Otherwise ""."""
     for main, *_ in reasons_by_phase(run).values():
+        # Without a rate, availability is a share of time, so even a few long waits can decide it.
         is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
         if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
             length = _duration(main.option_seconds or main.seconds or 0)
@@ -62,7 +63,7 @@ def unserved_tables(run: StoredRun) -> list[UnservedTable]:
     whole = "the clients' time" if run.recording.info.load.is_closed_loop else "all operations"
     tables: list[UnservedTable] = []
     for phase, reasons in reasons_by_phase(run).items():
-        rows = [(str(reason.operations), _share_text(reason.share), _in_full(reason)) for reason in reasons]
+        rows = [(str(reason.operations), _share_text(reason.share), _reason_text(reason)) for reason in reasons]
         if tables and _without_shares(rows) == _without_shares(tables[0].rows):
             continue
         count = sum(reason.operations for reason in reasons)
@@ -77,13 +78,13 @@ def _without_shares(rows: list[tuple[str, str, str]]) -> set[tuple[str, str]]:
     return {(count, reason) for count, _share, reason in rows}
 
 
-def _in_full(reason: UnservedReason) -> str:
+def _reason_text(reason: UnservedReason) -> str:
     if reason.kind == "timer" and reason.option:
-        return f"{_predicate(reason)}: {_quote(reason)}"
-    return _predicate(reason)
+        return f"{_what_happened(reason)}: {_quote(reason)}"
+    return _what_happened(reason)
 
 
-def _predicate(reason: UnservedReason) -> str:
+def _what_happened(reason: UnservedReason) -> str:
     """Return what happened to the operations, in words that follow their number."""
     were = "was" if reason.operations == 1 else "were"
     quote = _quote(reason)

@@ -137,8 +137,6 @@ def has_only_searches(results: Path) -> bool:
 
 def _sources(results: Path) -> Iterator[tuple[ReadEntry, Path]]:
     """Yield each run folder or document that gets an entry, with the function that reads it."""
-    # Normally, only the newest run of each origin gets an entry. But the last command may have run one file twice, and
-    # its exit code covers both runs, so each of its unexpected runs gets an entry too.
     last_runs: list[Path] = []
     with suppress(BadInput):
         last_runs = read_last_command(results).folders(results)
@@ -146,19 +144,28 @@ def _sources(results: Path) -> Iterator[tuple[ReadEntry, Path]]:
         if experiment.is_symlink():
             continue
         with suppress(OSError):  # A folder that we cannot look into is not ours.
-            runs = runs_of(experiment)
-            searches = [run for run in runs if search_result_file(run)]
-            plain = [run for run in runs if run not in searches]
-            of_last_command = set(plain).intersection(last_runs)
-            current = {*newest_of_each_origin(plain), *filter(is_unexpected, of_last_command)}
-            for position, run in enumerate(plain):
-                if run in current:
-                    yield partial(_run_entry, earlier=plain[:position]), run
-            yield from ((_search_result_entry, run) for run in newest_of_each_origin(searches))
+            yield from _run_sources(experiment, last_runs)
             sweeps = [*experiment.glob("sweep*/sweep.json"), *experiment.glob("explore*/explore.json")]
             yield from ((_sweep_entry, file) for file in sorted(sweeps))
             yield from ((_verify_entry, file) for file in sorted(experiment.glob("verify*/verify.json")))
             yield from ((_compare_entry, file) for file in _newest_comparisons(experiment))
+
+
+def _run_sources(experiment: Path, last_runs: list[Path]) -> Iterator[tuple[ReadEntry, Path]]:
+    """Yield the run folders that get an entry: plain runs, and then those that hold the result of a search.
+
+    Normally, only the newest run of each origin gets an entry. But the last command may have run one file twice, and
+    its exit code covers both runs, so each of its unexpected runs gets an entry too.
+    """
+    runs = runs_of(experiment)
+    searches = [run for run in runs if search_result_file(run)]
+    plain = [run for run in runs if run not in searches]
+    of_last_command = set(plain).intersection(last_runs)
+    current = {*newest_of_each_origin(plain), *filter(is_unexpected, of_last_command)}
+    for position, run in enumerate(plain):
+        if run in current:
+            yield partial(_run_entry, earlier=plain[:position]), run
+    yield from ((_search_result_entry, run) for run in newest_of_each_origin(searches))
 
 
 def _entry_or_damage(read: ReadEntry, source: Path, results: Path, get_page: GetPage) -> IndexEntry:
@@ -277,7 +284,7 @@ def _newest_comparisons(folder: Path) -> Iterator[Path]:
                 variants = [(column["experiment"], column["label"], column["set"]) for column in columns]
                 newest[repr(variants), read_origin(file.parent)] = file
             except BadInput:
-                newest[file] = file
+                newest[file] = file  # Its variants are unknown, so each damaged file gets an entry.
     yield from newest.values()
 
 

@@ -29,7 +29,7 @@ from chaosctl.reports.html.sequence import figure_of_run
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.searches.search_result import read_search_result
 from chaosctl.reports.summary.summary import Summary, summary_of
-from chaosctl.reports.timeline.facts import LEFT_OUT, fact_rows
+from chaosctl.reports.timeline.facts import LEFT_OUT, Fact, fact_rows
 from chaosctl.reports.timeline.steps import step_headings
 from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import UNICODE
@@ -88,15 +88,13 @@ def _run_page(run: StoredRun) -> str:
     has_true_times = not run.recording.info.setup.is_counterexample
 
     fault_timeline = summary.fault_timeline
-    timeline = []
-    if fault_timeline:
+    if fault_timeline:  # Real programs under faults get an entry for each fault, in place of the list of facts.
         times_ns = fault_timeline.times_ns()
+        timeline = []
     else:
         facts = summary.outline.as_facts() if summary.outline else summary.facts
         times_ns = [fact.time_ns for fact in facts]
-        for fact, (time, text) in zip(facts, fact_rows(run, facts, MAX_TIMELINE_LINES), strict=False):
-            linked_ns = None if time == LEFT_OUT else fact.time_ns
-            timeline.append((linked_ns, time, text))
+        timeline = _linked_fact_rows(run, facts)
 
     operations = plots.latency_plot(run, scale)
     clickable = []
@@ -130,6 +128,15 @@ def _run_page(run: StoredRun) -> str:
         logs=merged_logs(run, MAX_LOG_LINES),
         folder=printable(str(run.folder)),
     )
+
+
+def _linked_fact_rows(run: StoredRun, facts: list[Fact]) -> list[tuple[int | None, str, str]]:
+    """Return the `fact_rows`, each preceded by the time to which it links. The row "12 more facts" has no link."""
+    rows = []
+    for fact, (time, text) in zip(facts, fact_rows(run, facts, MAX_TIMELINE_LINES), strict=False):
+        linked_ns = None if time == LEFT_OUT else fact.time_ns
+        rows.append((linked_ns, time, text))
+    return rows
 
 
 def _title(run: StoredRun, summary: Summary) -> str:

@@ -130,6 +130,22 @@ class CurvePoint:
 
 
 @dataclass(frozen=True)
+class Curve:
+    """One line of a chart, as an SVG path."""
+
+    label: str
+    path: str
+    points: Sequence[CurvePoint] = ()
+
+    @classmethod
+    def through(cls, points: Sequence[CurvePoint], label: str) -> "Curve":
+        if not points:
+            return cls(f"{label} (not measured)", "")
+        path = "M" + "L".join(f"{point.x} {point.y}" for point in sorted(points, key=lambda point: point.x))
+        return cls(label, path, points=points)
+
+
+@dataclass(frozen=True)
 class Timelines:
     """A picture of all variants over one time axis. Each of the `rows` has a variant's label and its strips."""
 
@@ -152,22 +168,6 @@ class Strip:
     name: str
     spans: Sequence[AvailabilitySpan]
     total: str
-
-
-@dataclass(frozen=True)
-class Curve:
-    """One line of a chart, as an SVG path."""
-
-    label: str
-    path: str
-    points: Sequence[CurvePoint] = ()
-
-    @classmethod
-    def through(cls, points: Sequence[CurvePoint], label: str) -> "Curve":
-        if not points:
-            return cls(f"{label} (not measured)", "")
-        path = "M" + "L".join(f"{point.x} {point.y}" for point in sorted(points, key=lambda point: point.x))
-        return cls(label, path, points=points)
 
 
 def render_search_page(

@@ -2,6 +2,10 @@
 
 A page has up to two diagrams. The *first diagram* has a few chosen steps, and a terminal shows it too. The *log*
 (log.py) has all steps, and the reader picks parts of it. page.js gets each as the JSON of a `_PageDiagram`.
+
+Both diagrams have rows of the kind "gap". In the first diagram, a gap is a `_PageRow` that holds the steps between two
+chosen ones, `folded` until the reader opens it. Steps that do not fit the page at all, in a long fold or in the log,
+become a `_MissingRows`, which only names the command that prints them.
 """
 
 import base64
@@ -69,7 +73,7 @@ class _PageRow(msgspec.Struct, omit_defaults=True):
     """A letter per lifeline: the initial of running, leader, paused or down."""
     operation: int | None = None
     is_split: bool = False
-    """Whether the row draws the wall."""
+    """Whether the row draws the *wall*, the line between the two sides of a partition."""
     acted_ns: dict[str, int] = {}
     """If the row joins the steps of several nodes, the time of each node that acted later."""
     transaction: str = ""

@@ -103,10 +103,11 @@ def of_sweep(document: SweepDocument) -> list[Trend]:
         if f"{name}/all" not in document["metrics"]:
             continue
         spread = document["metrics"][f"{name}/all"]
-        lower, upper = spread.get("at_least", ()), spread.get("upper_bounds", {})
-        samples = {
-            at: TrendSample(at, spread[at], at in lower, upper_bound=upper.get(at, 0)) for at in sweep_text.QUANTILES
-        }
+        samples: dict[str, TrendSample] = {}
+        for quantile in sweep_text.QUANTILES:
+            is_lower_bound = quantile in spread.get("at_least", ())
+            upper_bound = spread.get("upper_bounds", {}).get(quantile, 0)
+            samples[quantile] = TrendSample(quantile, spread[quantile], is_lower_bound, upper_bound=upper_bound)
         note = f"median of {spread['seeds']:,} {plural(spread['seeds'], 'seed')}"
         scope = scope_label(name, is_closed_loop=document["is_closed_loop"])
         row = SummaryRow(name, samples["median"].text(spread["unit"]), f"{scope}; {note}")
@@ -131,8 +132,12 @@ def of_comparison(document: CompareDocument) -> list[Trend]:
                     value=value["median"], is_lower_bound=value["at_least"], upper_bound=value["upper_bound"]
                 )
             samples.append(sample)
-        word, sign = ("lowest", -1) if rows[name]["better"] == "higher" else ("highest", 1)
-        worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sign * sample.value)
+        if rows[name]["better"] == "higher":
+            word = "lowest"
+            worst = min(samples, key=lambda sample: math.inf if sample.value is None else sample.value)
+        else:
+            word = "highest"
+            worst = max(samples, key=lambda sample: -math.inf if sample.value is None else sample.value)
         worst_column = document["columns"][samples.index(worst)]
         scope = scope_label(name, is_closed_loop=worst_column["is_closed_loop"])
         row = SummaryRow(name, worst.text(rows[name]["unit"]), f"{scope}; {word} median: {worst.label}")

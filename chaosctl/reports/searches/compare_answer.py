@@ -103,7 +103,9 @@ def sentences(document: CompareDocument) -> list[str]:
         if largest is None:
             lines += _without_difference(metric_name, document, has_enough_seeds=not too_few)
         else:
-            lines += narrator.tell(largest, counterpart(largest, document) if len(named) == 1 else None)
+            # Several named metrics get one sentence each. A single one leaves room for what its difference costs.
+            second = counterpart(largest, document) if len(named) == 1 else None
+            lines += narrator.tell(largest, second)
     # The named metrics come first in `contrasts`. If none of them differs, we tell the main other difference.
     if contrasts and contrasts[0].metric_name not in named:
         first = contrasts[0]
@@ -264,6 +266,7 @@ def _failure_text(column: ColumnSummary) -> str:
     """Return words such as "failed the linearizable check". If only some seeds failed, add "in 2 of 9 seeds"."""
     failed = column["verdicts"]["fail"]
     seeds = sum(column["verdicts"].values())
+    # Name only what all failed seeds have violated. A missed threshold is listed under the name of its metric.
     always = [name for name, count in column["violated"].items() if count == failed]
     checks = [name for name in always if name not in METRICS]
     names, noun = (checks, "check") if checks else (always, "threshold")

@@ -149,6 +149,8 @@ class Arrows:
         return is_between_nodes and message in self._excerpt.actions
 
     def _arrow(self, message: TracedMessage) -> Arrow:
+        # A distinct arrow is never folded into an earlier row as a retry. So two rounds that look alike, such as the
+        # broadcasts for two writes, each keep their row. A round that reached nobody may be folded.
         is_of_call_or_periodic = message.thread is not None or message.is_periodic
         arrow = Arrow(
             time_ns=message.row.time,

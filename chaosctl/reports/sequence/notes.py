@@ -49,9 +49,9 @@ class Notes:
         fault = self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
-        is_of_excerpt = fault in excerpt.scope.faults and row.time <= max(
-            excerpt.scope.end_ns, excerpt.scope.evidence.last_ns
-        )
+        # The faults that the excerpt is about are shown even if they began before it, and others only within it.
+        until_ns = max(excerpt.scope.end_ns, excerpt.scope.evidence.last_ns)
+        is_of_excerpt = fault in excerpt.scope.faults and row.time <= until_ns
         if not is_of_excerpt and not excerpt.spans(row.time):
             return
 

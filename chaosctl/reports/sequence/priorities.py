@@ -41,10 +41,12 @@ class Priorities:
         self._is_scripted = is_scripted(recording)
         self._clients = {row.client for row in recording.operations}
         # The steps of requests and answers, by index in the history. A `thread` is the index of a call's request.
-        self._operations = {entry.index: step for entry, step in drawn if isinstance(entry, Operation)}
-        self._shown_by: dict[Action, list[Step]] = {}  # The steps that show an action, or else its nearest causes.
+        self._step_by_row = {entry.index: step for entry, step in drawn if isinstance(entry, Operation)}
+        self._nearest_steps: dict[Action, list[Step]] = {}  # See `_link_actions`.
         self.causes: defaultdict[Step, list[Step]] = defaultdict(list)
-        self._link()
+        """The steps that directly led to each step."""
+        self._link_answers_to_requests()
+        self._link_actions()
 
     def groups(self) -> Iterator[list[Step]]:
         """Yield the groups, the most important first."""
@@ -57,19 +59,19 @@ class Priorities:
             if step.rank == StepRank.ESSENTIAL:
                 yield [step]
         for action in self._excerpt.logs.fault_targets:
-            yield self._steps_showing([action])
+            yield self._nearest_steps_of([action])
         yield from self._elections()
         yield from self._milestones()
         yield from self._followed_operations()
         for event in self._excerpt.events_after_healing:
-            yield self._steps_showing([event])
+            yield self._nearest_steps_of([event])
         for step in faults[:max_notes]:
             yield [step]
 
     def _milestones(self) -> Iterator[list[Step]]:
         for milestone in self._excerpt.scope.milestones:
             events = [event for event in self._excerpt.logs.milestone_events if event.row.id in milestone.events]
-            yield self._steps_showing(events)
+            yield self._nearest_steps_of(events)
 
     def _followed_operations(self) -> Iterator[list[Step]]:
         calls = self._excerpt.calls
@@ -77,8 +79,8 @@ class Priorities:
         # winner's answer matters most, then all requests, and then the other answers.
         if self._is_scripted:
             ordered = sorted(calls.values(), key=lambda call: (call.outcome != "ok", call.ended_ns))
-            answers = [self._operations[call.last.index] for call in ordered]
-            requests = [self._operations[thread] for thread in calls]
+            answers = [self._step_by_row[call.last.index] for call in ordered]
+            requests = [self._step_by_row[thread] for thread in calls]
             if answers:
                 yield [answers[0]]
             yield requests
@@ -87,7 +89,7 @@ class Priorities:
             return
         for thread, call in calls.items():
             if thread not in self._excerpt.scope.evidence.calls:
-                rows = [self._operations[row.index] for row in call.rows]
+                rows = [self._step_by_row[row.index] for row in call.rows]
                 steps = self._steps_of(thread)
                 # Offer three groups, in case the larger ones do not fit: all steps of the operation, its steps up to
                 # the answer, and only its request and its answer.
@@ -117,47 +119,55 @@ class Priorities:
         if not self._excerpt.scope.is_of_failure:  # A failure needs the rows for its evidence.
             yield election
 
-    def _steps_showing(self, actions: Iterable[Action]) -> list[Step]:
+    def _nearest_steps_of(self, actions: Iterable[Action]) -> list[Step]:
         steps = []
         for action in actions:
-            steps += self._shown_by.get(action, [])
+            steps += self._nearest_steps.get(action, [])
         return steps
 
     def _steps_of(self, thread: Thread) -> list[Step]:
         return [step for entry, step in self._drawn if isinstance(entry, Action) and entry.thread == thread]
 
-    def _link(self) -> None:
-        """Fill `causes` with the steps that led to each step, by following the causes of their entries.
-
-        Entries without a step are bridged: if A caused B, B caused C, and B is not drawn, then A becomes the cause of
-        C.
-        """
-        steps = {id(entry): step for entry, step in self._drawn}
+    def _link_answers_to_requests(self) -> None:
         for thread, call in self._excerpt.calls.items():
             if call.completed:
-                self.causes[self._operations[call.completed.index]].append(self._operations[thread])
+                self.causes[self._step_by_row[call.completed.index]].append(self._step_by_row[thread])
+
+    def _link_actions(self) -> None:
+        """Turn the causes among actions into `causes` among steps, bridging the actions that are not drawn.
+
+        The *nearest steps* of an action stand for it in the diagram: its own step, or else the nearest steps of its
+        causes. The logs have each cause before its effects, so one pass fills both maps:
+
+            entry               its step    _nearest_steps    causes
+            A                   a           A: [a]
+            B, caused by A      none        B: [a]
+            C, caused by B      c           C: [c]            c: [a]
+            C arrives again     d           C: [d]            d: [c]
+        """
+        steps = {id(entry): step for entry, step in self._drawn}
         for entry in self._excerpt.logs.entries:
             step = steps.get(id(entry))
             if isinstance(entry, Delivered) and step:  # A late or second arrival, from which all later effects follow.
-                self.causes[step] += self._shown_by.get(entry.message, [])
-                self._shown_by[entry.message] = [step]
+                self.causes[step] += self._nearest_steps.get(entry.message, [])
+                self._nearest_steps[entry.message] = [step]
             elif isinstance(entry, Action) and entry in self._excerpt.actions:
-                causes = list(dict.fromkeys(self._steps_showing(entry.causes)))
+                causes = list(dict.fromkeys(self._nearest_steps_of(entry.causes)))
                 step = step or self._operation_step(entry)
                 if step:
                     self.causes[step] += causes
-                    self._shown_by[entry] = [step]
+                    self._nearest_steps[entry] = [step]
                 else:
-                    self._shown_by[entry] = causes
+                    self._nearest_steps[entry] = causes
 
     def _operation_step(self, action: Action) -> Step | None:
         """Return the step that shows a message from or to a client: the start or the end of its operation."""
         if action.thread is None or not isinstance(action, TracedMessage):
             return None
         if action.sender in self._clients:
-            return self._operations.get(action.thread)
+            return self._step_by_row.get(action.thread)
         call = self._excerpt.calls.get(action.thread)
         if call is None or call.completed is None or action.receiver not in self._clients:
             return None
         is_in_time = action.delivered_ns is not None and action.delivered_ns <= call.ended_ns
-        return self._operations[call.completed.index] if is_in_time else None
+        return self._step_by_row[call.completed.index] if is_in_time else None

@@ -55,7 +55,7 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
     retries = [list(group) for attempt, group in groupby(hops, key=lambda hop: hop.attempt) if attempt]
     left_out: set[int] = set()
     notes = []
-    for _, series in groupby(retries, key=_without_reads):
+    for _, series in groupby(retries, key=_course_of_retry):
         _shown, *equal = series
         if not equal:
             continue
@@ -68,7 +68,7 @@ def _without_equal_retries(steps: list[Hop | FaultPeriod]) -> tuple[list[Hop | F
     return kept, notes
 
 
-def _without_reads(retry: list[Hop]) -> list[object]:
+def _course_of_retry(retry: list[Hop]) -> list[object]:
     """Return the key by which we compare retries: the sender, the label and the fate of each message.
 
     Reads are left out, because a restarted program makes extra reads to fill its caches.
@@ -124,6 +124,7 @@ def _remark(hop: Hop) -> str:
 
 
 def _rank(hop: Hop) -> StepRank:
+    """Return how much a hop tells. A long diagram drops STEP first, then CLUE, and then TURN (a turning point)."""
     if hop.is_hit or hop.is_deciding:
         return StepRank.ESSENTIAL
     if (hop.is_clue and not hop.is_read) or CLIENT in (hop.sender, hop.receiver):

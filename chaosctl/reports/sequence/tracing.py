@@ -1,5 +1,8 @@
 """Reads the logs of a run, and finds the thread, the round and the causes of each message and event (threads.py).
 
+The *thread* is the client's operation that a message serves, or None for the background. A *round* is, for example, the
+copies of one broadcast, or the answers to them.
+
 The nodes of a pattern record which message has woken each of their tasks (node/causes.py). From that record, we derive
 the causes:
 
@@ -109,9 +112,12 @@ class _Tracker:
         self._requests: dict[tuple[str, int | None], TracedMessage] = {}  # By sender and msg_id.
         self._event_ids: set[str] = set()
 
+        # Finds the lost message that a new one repeats: 3 for 5 in the example above.
         self._last_message_by_content: dict[tuple[str, str], TracedMessage] = {}
+        # These two find the action that a task continues: its own last one, or else 4 for 5 (`_previous_action`).
         self._last_action_by_wake: dict[_Wake, Action] = {}
         self._last_seen_by_node_and_thread: dict[tuple[str, Thread], Action] = {}  # What the node did or received.
+        # Serves only to guess the cause if the program records none.
         self._last_delivery_by_node: dict[str, Delivered] = {}
 
     def continues(self, row: Row) -> bool:

@@ -72,10 +72,11 @@ def metric_rows(run: StoredRun) -> list[SummaryRow]:
     """Return the rows in their order."""
     rows = list(_availability(run))
     for threshold in thresholds_of(run):
+        # `_availability` has all thresholds of its metric, but answers.py shows only the overall one of downtime.
         has_row_already = threshold.metric == "availability" or threshold is threshold_on(run, "downtime")
         if not has_row_already:
             rows.append(row_of(run, threshold.metric, threshold))
-            if threshold.unanswered:
+            if threshold.unanswered:  # A text on how a latency has counted the operations without an answer.
                 rows.append(SummaryRow(printable(threshold.metric), printable(threshold.unanswered)))
     rows += _highlights(run)
     return [*rows, *_stable_latency(run), *_risen_latency(run), *_busiest_node(run), *_load(run)]
@@ -145,15 +146,7 @@ def _availability(run: StoredRun) -> Iterator[SummaryRow]:
     main = overall_value(run, "availability", "faults") or overall_value(run, "availability")
     shares = [main, *_unequal_sides(run), *_shares_of_regions(run)] if main else []
 
-    # A threshold takes the place of the value that it limits.
-    thresholds_by_scope: dict[str, list[ThresholdResult]] = {}
-    for threshold in thresholds_of(run):
-        if threshold.metric == "availability":
-            thresholds_by_scope.setdefault(_scope(run, threshold), []).append(threshold)
-    values: list[MeasuredValue | ThresholdResult] = []
-    for share in shares:
-        values += thresholds_by_scope.pop(_scope(run, share), []) or [share]
-    values += chain(*thresholds_by_scope.values())
+    values = _with_thresholds(run, shares)
 
     for value in values:
         row = row_of(run, "availability", value, _latency_in_region(run, value))
@@ -164,6 +157,19 @@ def _availability(run: StoredRun) -> Iterator[SummaryRow]:
         yield row
     if default := costly_default(run):
         yield SummaryRow("availability", default)
+
+
+def _with_thresholds(run: StoredRun, shares: list[MeasuredValue]) -> list[MeasuredValue | ThresholdResult]:
+    """Replace each availability by the thresholds that limit it, if any. Thresholds with other scopes come last."""
+    thresholds_by_scope: dict[str, list[ThresholdResult]] = {}
+    for threshold in thresholds_of(run):
+        if threshold.metric == "availability":
+            thresholds_by_scope.setdefault(_scope(run, threshold), []).append(threshold)
+    values: list[MeasuredValue | ThresholdResult] = []
+    for share in shares:
+        values += thresholds_by_scope.pop(_scope(run, share), []) or [share]
+    values += chain(*thresholds_by_scope.values())
+    return values
 
 
 def _unequal_sides(run: StoredRun) -> list[MeasuredValue]:

@@ -40,7 +40,8 @@ MIN_QUOTE_WIDTH = 30
 
 def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
     """Return the verdict with the `name` of its run. It is red only if it is unexpected, as even a pass may be."""
-    style = verdict_style(summary.verdict if summary.is_expected else summary.tone, is_expected=summary.is_expected)
+    styled_as = summary.verdict if summary.is_expected else summary.tone
+    style = verdict_style(styled_as, is_expected=summary.is_expected)
     text = Text(overflow="fold")
     text.append(f"{symbols.verdicts.get(summary.verdict, '!')} {summary.label}", style=style)
     text.append(f"  {name or summary.name}", style="bold")
@@ -52,11 +53,23 @@ def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
 def opening(summary: Summary, symbols: Symbols, width: int) -> Iterator[RenderableType]:
     """Yield how both reports begin: the verdict, the answers and other rows, and the reasons with their evidence."""
     first = headline(summary, symbols)
-    if first.cell_len + len(tested := f"    {summary.tested}") <= width:
+    tested = f"    {summary.tested}"
+    if first.cell_len + len(tested) <= width:
         yield from (first.append(tested), "")
     else:
         yield from (first, paragraph_of(summary.tested, width), "")
 
+    yield from _summary_rows(summary, symbols, width)
+    if summary.reasons:
+        yield from ("", *(paragraph_of(reason, width) for reason in summary.reasons))
+    for quotes in summary.quotes:
+        yield from ("", _quotes_block(quotes, width))
+    if summary.doubts:
+        yield from ("", *(paragraph_of(doubt, width, sign="!") for doubt in summary.doubts))
+
+
+def _summary_rows(summary: Summary, symbols: Symbols, width: int) -> Iterator[Text]:
+    """Lay out names and texts in two columns. A row without a result does not repeat the name above it."""
     column = INDENT + min(width // 3, max(len(row.name) for row in summary.rows)) + COLUMN_GAP
     previous_name = ""
     for row in summary.rows:
@@ -66,13 +79,6 @@ def opening(summary: Summary, symbols: Symbols, width: int) -> Iterator[Renderab
         name = f"{symbols.verdicts.get(row.result, ' ')} {label} ".ljust(column)
         text = wrap_text(row.text, width - len(name)).replace("\n", "\n" + " " * column)
         yield Text.assemble((name, style), text, overflow="fold")
-
-    if summary.reasons:
-        yield from ("", *(paragraph_of(reason, width) for reason in summary.reasons))
-    for quotes in summary.quotes:
-        yield from ("", _quotes_block(quotes, width))
-    if summary.doubts:
-        yield from ("", *(paragraph_of(doubt, width, sign="!") for doubt in summary.doubts))
 
 
 def command_lines(commands: Mapping[str, str]) -> list[Text]:
@@ -92,7 +98,7 @@ def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
     text_column = INDENT + time_width + COLUMN_GAP
     lines = []
     for time, text in rows:
-        has_command = time == LEFT_OUT
+        has_command = time == LEFT_OUT  # This row stands for omitted facts, and says how to see them.
         wrapped = text if has_command else wrap_text(text, width - text_column).replace("\n", "\n" + " " * text_column)
         lines.append(unwrapped_line(f"  {time:>{time_width}}  {wrapped}", "dim" if has_command else ""))
     return Group("", *lines) if lines else Group()

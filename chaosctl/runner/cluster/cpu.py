@@ -89,6 +89,10 @@ class Cpu:
 
     It has its own clock, `_now_ns`, which stands still while the node is paused. So a pause counts neither as busy time
     nor as time that a job has waited.
+
+    A job stays first in its queue while it is under way. `_start_next` points `_current` at that queue and sets a
+    timer, at which `_finish` removes the job. A pause cancels only the timer, which `resume` sets for the time that is
+    left. `_stop` also clears `_current`, so a job that is still queued starts over.
     """
 
     def __init__(self, node: str, table: CpuTable, journal: Journal) -> None:
@@ -154,7 +158,8 @@ class Cpu:
     def _finish(self) -> None:
         assert self._current, "whatever stops a job cancels its timer"
         job = self._current.popleft()
-        if job.drop:
+        is_received_message = job.drop is not None
+        if is_received_message:
             self._queue_length -= 1
         self._sample.wait_ns = max(self._sample.wait_ns, self._started_ns - job.since_ns)
         self._stop()

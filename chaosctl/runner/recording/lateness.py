@@ -100,8 +100,9 @@ class Lateness:
     def _record_stalls(self, delay: MachineDelay) -> None:
         """Record one `MachineBusy` event with all waits for a CPU, slow syncs and times of saturation that matter.
 
-        A stall matters if it is longer than the harmless stall or the shortest timer. Even if it lets no timeout
-        expire, it may have changed a measured time. Saturation always matters.
+        Suppose that the shortest timer is 20 ms, and that a timeout can expire after a stall of 80 ms:
+        a stall of 10 ms is left out. One of 50 ms may have changed a measured time, so the slowdown aims at 20 ms.
+        One of 200 ms may have changed what the system did, so the slowdown aims at 80 ms. Saturation always matters.
         """
         saturations = delay.saturations
         other_stalls = self._sync_stalls + [(RUNNER, saturation.stall) for saturation in saturations]

@@ -27,7 +27,12 @@ MAX_QUEUE_BYTES = 64 << 20
 
 
 class LineQueue:
-    """A queue of at most `limit` lines, which one task writes to a pipe or socket."""
+    """A queue of at most `limit` lines, which one task writes to a pipe or socket.
+
+    A line goes from `_queue` into the batch `_unwritten`, and from there into the pipe. While the task of `write_to`
+    is idle, `put` takes these steps itself, because waking the task costs several times as much as the write. If the
+    pipe is full, `put` leaves the rest in `_unwritten` and wakes the task, which writes until the queue is empty again.
+    """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -36,7 +41,7 @@ class LineQueue:
         self._unwritten = b""  # The rest of the batch that is being written.
         self._recent_writes: deque[bytes] = deque()  # A copy of all that can still be in the pipe.
         self._recent_write_bytes = 0
-        self._has_lines = trio.Event()
+        self._has_unwritten = trio.Event()
         self._idle_descriptor: int | None = None  # Set while the task of `write_to` has nothing to do.
 
     def put(self, line: bytes) -> bool:
@@ -45,25 +50,23 @@ class LineQueue:
             return False
         self._queue.append(line)
         self._queue_bytes += len(line)
-        # If the task of `write_to` is idle, we write the line ourselves, because waking the task costs several times as
-        # much as the write. We wake it only for what does not fit into the pipe.
         if self._idle_descriptor is not None:
             self._unwritten = self._take_batch()
             with contextlib.suppress(OSError):  # The task will meet the same error, and handle it.
                 self._write_some(self._idle_descriptor)
             if self._unwritten:
                 self._idle_descriptor = None
-                self._has_lines.set()
+                self._has_unwritten.set()
         return True
 
     async def write_to(self, descriptor: int) -> None:
         """Write queued lines until cancelled, or until the reader closes its end."""
         while True:
             if not self._queue:
-                self._has_lines = trio.Event()  # A trio event cannot be cleared, so we replace it.
+                self._has_unwritten = trio.Event()  # A trio event cannot be cleared, so we replace it.
                 self._idle_descriptor = descriptor
                 try:
-                    await self._has_lines.wait()
+                    await self._has_unwritten.wait()
                 finally:
                     self._idle_descriptor = None
             else:

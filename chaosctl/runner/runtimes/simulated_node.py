@@ -126,6 +126,8 @@ class SimulatedHost:
         """Hand a line to the program, or queue it if it must wait. Returns False if the inbox is full.
 
         A line waits if the node cannot run. It also waits behind earlier lines, so that all arrive in order.
+        `start` and `resume` set off `_read`, which schedules itself again until the inbox is empty, so nothing needs to
+        be scheduled here. Receiving a line only wakes tasks. They run as a *reaction*, before the clock's next event.
         """
         must_queue = self.inbox or self._is_read_scheduled or self.is_paused or self.has_exited
         if self._program is not None and not must_queue:
@@ -172,6 +174,8 @@ class SimulatedHost:
     def record_point(self, name: str, count: int) -> None:
         if not self.has_exited:
             self._machine.points[name] = count
+
+    # What the clock and the scheduler call.
 
     def _run(self) -> None:
         """Run the node's tasks until all wait. An exception ends the node, like a process."""

@@ -32,6 +32,7 @@ class FinalReadOptions(WorkloadOptions, frozen=True):
     """The options of a workload that reads only at the end of the run."""
 
     def shares(self) -> dict[str, float]:
+        """Declare that the load has no reads. `Consensus` calls its read `learn`, and `Tasks` calls it `audit`."""
         return {"learn": 0, "audit": 0}
 
 

@@ -53,6 +53,8 @@ class LockWorkload(Workload):
 
     def __post_init__(self) -> None:
         self._acquire_counts: Counter[int] = Counter()
+        # An owner enters `_possible_holders` when an operation ends after which it may hold the lock, and leaves when
+        # we hand out its release. But no release takes it out of `_unanswered_owners`, as its acquire may yet arrive.
         self._possible_holders: defaultdict[str, list[str]] = defaultdict(list)  # Owners, by the name of their client.
         self._unanswered_owners: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
 

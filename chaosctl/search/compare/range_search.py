@@ -10,8 +10,8 @@ between them, and repeats that until they are close:
 This assumes no monotony, because every such pair is narrowed down. But a change that begins and ends between two equal
 neighbours stays unseen. Each value becomes a column of the comparison, with the timers that `run` would give it.
 
-A value *holds* only if all its seeds pass. That border moves inwards with more seeds, so the search also narrows down
-where most seeds begin to fail, which does not.
+Two neighbours with different results form a *border*. A value *holds* only if all its seeds pass, so the range that
+holds shrinks as seeds are added. The border at which most seeds begin to fail is stable, so we narrow that down too.
 """
 
 from collections import Counter
@@ -58,11 +58,11 @@ class RangeSearch:
 
     def begin(self) -> None:
         """Add the first values. Raises BadInput if the experiment rejects them all, as it does for a misspelt key."""
-        # 0..1 may be a share, and 3..9 a number of nodes. Only the key can tell.
+        # 0..1 may be a share, and 3..9 a number of nodes. We try integers only if the key rejects fractions.
         low, high = self.values.axis
-        is_whole = self.values.kind == "number" and low.is_integer() and high.is_integer()
+        has_whole_ends = self.values.kind == "number" and low.is_integer() and high.is_integer()
         fractions = (int(number) + 0.5 for number in self.values.first_values() if number < high)
-        if is_whole and all(isinstance(self._column_or_error(number), BadInput) for number in fractions):
+        if has_whole_ends and all(isinstance(self._column_or_error(number), BadInput) for number in fractions):
             self.values = replace(self.values, kind="integer")
 
         self._add(self.values.first_values())
@@ -108,8 +108,8 @@ class RangeSearch:
         """Return a value within each border that is still wide. The borders of what holds come first."""
         results = {number: self._result(number) for number in sorted(self.tried)}
         borders = [(lower, higher) for lower, higher in pairwise(results) if results[lower] != results[higher]]
-        of_answer = [border for border in borders if any(results[side].outcome == "pass" for side in border)]
-        for candidates in (of_answer, borders):
+        beside_a_pass = [border for border in borders if any(results[side].outcome == "pass" for side in border)]
+        for candidates in (beside_a_pass, borders):
             middles = (self.values.between(*border) for border in candidates)
             if numbers := [number for number in middles if number is not None]:
                 return numbers[: MAX_VALUES - len(self.tried)]

@@ -179,8 +179,8 @@ class _Shrinker:
     def run(self) -> ShrinkResult:
         """Reduce until a whole round changes nothing, or until the budget is spent.
 
-        We first drop whole parts, such as faults. In simulation, we then shorten a storm, or else try to replace the
-        random treatment of messages with single faults. After that come the rounds, which also lower numbers.
+        Before the rounds, we drop whole parts, such as faults. In simulation, a storm is shortened before and after
+        that. If it is no storm, we then try to replace the random treatment of messages with single faults.
         """
         result = self._result
         reduction = Reduction(result.experiment, self._still_fails)

@@ -141,7 +141,8 @@ class Verification:
         self._tasks: deque[Work[None]] = deque()
         """What takes turns in this process: a search for each number of operations, and perhaps random runs."""
         self._searches: dict[int, ExhaustiveSearch] = {}
-        self._earlier_state_count = 0
+        """For each number of operations, the latest search. Unlike those in `finished`, it may still be running."""
+        self._earlier_state_count = 0  # Of the searches that later ones have replaced.
         self._unconfirmed_count = 0
         self._deadline = 0.0
 
@@ -189,6 +190,7 @@ class Verification:
                 suppress(BusyLoop),
             ):
                 self._take_turns(max_bytes, on_progress)
+            # The tasks of this process are over, and the swarm gets the rest of the time.
             while self.swarm and not self.has_answer and time.monotonic() < self._deadline:
                 self.swarm.wait(self._deadline)
                 on_progress()
@@ -206,15 +208,7 @@ class Verification:
 
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
         """Advance the tasks of this process and the swarm in turn, until the tasks have nothing more to do."""
-        scope = self.scope
-        if scope.is_script_fixed or not scope.requests:
-            self._tasks.append(self._grow(len(scope.requests)))
-        else:
-            most_operations = min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS)
-            self._tasks.extend(self._grow(operations) for operations in range(1, most_operations + 1))
-        # With a script, the swarm draws no new faults, so random runs must try other orders (walks.py).
-        if scope.plan.experiment.workload.script and not scope.has_named_bounds:
-            self._tasks.append(self._try_random_runs())
+        self._add_first_tasks()
         process = psutil.Process()
         rounds = 0
         rounds_left = ROUNDS_FOR_A_SHORTER_ONE
@@ -230,8 +224,20 @@ class Verification:
                 self.swarm.take_turn(self._deadline)
             on_progress()
             # Once we have all that this search can show, it goes on for a while only to find a shorter run.
+            # That may be less than an answer, because only the swarm can violate some of the expected checks.
             if self.has_answer or self._best.violates_all_expected:
                 rounds_left -= 1
+
+    def _add_first_tasks(self) -> None:
+        scope = self.scope
+        if scope.is_script_fixed or not scope.requests:
+            self._tasks.append(self._grow(len(scope.requests)))
+        else:
+            most_operations = min(len(scope.requests), MAX_EXHAUSTIVE_OPERATIONS)
+            self._tasks.extend(self._grow(operations) for operations in range(1, most_operations + 1))
+        # With a script, the swarm draws no new faults, so random runs must try other orders (walks.py).
+        if scope.plan.experiment.workload.script and not scope.has_named_bounds:
+            self._tasks.append(self._try_random_runs())
 
     def _advance_next_task(self) -> None:
         """Give the next task its turns. If it cannot go on, see whether a shared variable is the cause."""

@@ -73,20 +73,31 @@ class _Conclusion(NamedTuple):
 
 
 class _Coverage:
-    """What the exhaustive search has shown, as far as a reader can rely on it."""
+    """What the exhaustive search has shown, as far as a reader can rely on it.
+
+    Finished bounds show something only about the checks that they *exercise*: the search could judge the check, and the
+    check had something to compare. For example, bounds that allow only one write exercise no check of reads.
+
+    Invariants and generic checks pass even if nothing happens, so a pass needs one of the others, `scope.own_checks`.
+    """
 
     def __init__(self, search: Verification) -> None:
         self._scope = search.scope
+        self._judge = search.judge
         trusted = [] if search.doubt else sorted(search.finished.values())
         # Bounds show nothing if none of the pattern's checks had anything to compare within them. Listing such bounds
         # would make the search look more thorough than it was.
         meaningful = [each for each in trusted if each.compared & search.scope.own_checks]
         self.reported = meaningful or trusted
-        # The exhaustive search has no message log, so it could not judge the runs that need the log.
-        self._judged_checks = [name for name in search.judge.checks if name not in search.judge.message_readers]
-        compared = set[str]().union(*(each.compared for each in self.reported))
-        self.checks = [name for name in self._judged_checks if name in compared]
-        """The checks that had something to compare within any of the reported bounds."""
+        """The finished bounds that the document lists."""
+        exercised = set[str]().union(*map(self._exercised_by, self.reported))
+        self.exercised = [name for name in search.judge.checks if name in exercised]
+        """The checks that any of the reported bounds exercise."""
+
+    def _exercised_by(self, finished: Finished) -> set[str]:
+        # The exhaustive search has no message log, so it could not judge the checks that read the log.
+        judged = self._judge.checks.keys() - self._judge.message_readers
+        return judged.intersection(finished.compared)
 
     def best_passing(self) -> Finished | None:
         """Return the best finished bounds that would pass if the file named them, or None if there are no such bounds.
@@ -98,7 +109,7 @@ class _Coverage:
         must_fail = set(scope.plan.experiment.expect.violates)
         passing = []
         for finished in self.reported:
-            exercised = finished.compared.intersection(self._judged_checks)
+            exercised = self._exercised_by(finished)
             if exercised & scope.own_checks and must_fail <= exercised:
                 passing.append(finished)
         return min(passing, key=lambda each: (len(_missing_causes(scope, each)), -each.operations), default=None)
@@ -126,7 +137,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
 
     if counterexample is None:
         conclusion = _without_counterexample(search, coverage, expected)
-        invariants = [name for name in coverage.checks if name in scope.pattern.invariants_by_name]
+        invariants = [name for name in coverage.exercised if name in scope.pattern.invariants_by_name]
     else:
         conclusion = _record_counterexample(scope, counterexample, results, expected)
         invariants = []
@@ -150,7 +161,7 @@ def conclude(search: Verification, results: Path) -> VerifyDocument:
         script=[_request_text(request) for request in scope.requests.values()],
         states=search.state_count,
         swarm=swarm,
-        compared=[name for name in coverage.checks if name not in scope.pattern.invariants_by_name],
+        compared=[name for name in coverage.exercised if name not in scope.pattern.invariants_by_name],
         invariants=invariants,
         undecided=_undecided_checks(search, coverage, counterexample),
         held_fixed=list(held_fixed(search)),
@@ -187,9 +198,9 @@ def _why_in_doubt(search: Verification) -> str:
         seeds_with_error = [*sweep.worker_crashes, *(result.seed for result in sweep.with_verdict(RUN_ERROR_VERDICT))]
         if seeds_with_error:
             return f"Seed {min(seeds_with_error)} of the swarm ended with an error, which may be a bug."
-    if search.judge.misfits:
-        name, why = next(iter(search.judge.misfits.items()))
-        return f"{name}: {why}"
+    if search.judge.misfits:  # These checks could not read a recording, so they may have missed a bug in it.
+        check, why_unreadable = next(iter(search.judge.misfits.items()))
+        return f"{check}: {why_unreadable}"
     if search.violated_in_model:
         violated = ", ".join(sorted(search.violated_in_model))
         cause = _what_ended(search)
@@ -200,16 +211,16 @@ def _why_in_doubt(search: Verification) -> str:
 def _why_no_pass(search: Verification, passing: Finished | None, coverage: _Coverage) -> str:
     """Return why a search that has found no bug still does not pass, or "" if it passes."""
     scope = search.scope
-    undecided = [name for name in scope.plan.experiment.expect.violates if name not in coverage.checks]
     if why := _why_unfinished(search):
         return why
-    if scope.own_checks.isdisjoint(search.judge.checks):
+    if scope.own_checks.isdisjoint(search.judge.checks):  # The judge leaves out the timings in `WHY_NOT_JUDGED`.
         return (
             "Each check of the pattern needs true times or a run that has come to rest, so no bounds can give a pass. "
             "Use `chaosctl explore`."
         )
-    if undecided:
-        return f"{undecided[0]} should fail, but it {_why_undecided(search, undecided[0])}."
+    for name in scope.plan.experiment.expect.violates:
+        if name not in coverage.exercised:
+            return f"{name} should fail, but it {_why_undecided(search, name)}."
     if passing is None:
         advice = "Allow more time or more timers, or use `chaosctl explore`."
         return f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
@@ -292,7 +303,7 @@ def _undecided_checks(search: Verification, coverage: _Coverage, found: JudgedRu
     for name in search.scope.plan.subject.check_names:
         if found and name in found.violated:
             continue
-        if name not in coverage.checks:
+        if name not in coverage.exercised:
             undecided[name] = _why_undecided(search, name)
         elif _compares_final_reads(search, name):
             undecided[name] = WHY_IN_PART

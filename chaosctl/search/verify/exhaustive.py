@@ -51,7 +51,7 @@ class Memo:
         self.judge = judge
         self.reads = dict(judge.reads)
         self.unstarted = dict(model.unstarted)
-        read_by_any_check = judge.reads[Timing.NO_ORDER]
+        read_by_any_check = judge.reads[Timing.NO_ORDER]  # This entry includes those of the other timings.
         self.transitions = TransitionTable(model, read_by_any_check)
         self.histories = HistoryTable(judge)
 
@@ -114,26 +114,31 @@ class ExhaustiveSearch:
         for node, start in enumerate(self._starts):
             sent |= start.sent
             history = self._memo.histories.extended(history, node, start.observations)
-        # Each node has one candidate, which has received nothing and has no debt.
+        # Each node has one candidate, which has received nothing and has no debt (see `_affordable`).
         candidates = tuple(frozenset({(start.after, 0, 0)}) for start in self._starts)
         return State(sent, history, candidates, budget_of(self.bounds))
 
     def _successors(self, state: State) -> Work[list[State]]:
         moves = []
         for node, candidates in enumerate(state.candidates):
-            situation = self._finder.situation(state, node)
-            if situation not in self._moves:
-                paths = yield from self._finder.explore(state, node)
-                if self._invariants:
-                    yield from self._invariants.note_views(state, node, paths)
-                self._moves[situation] = self._finder.moves_along(paths)
-            for move in self._moves[situation]:
+            moves_of_node = yield from self._moves_of(state, node)
+            for move in moves_of_node:
                 _, observations = move.effect
                 # Reduction 3: a free move that only sends, and keeps all of the node's candidates, rules nothing out.
                 if self._reduces and not observations and not move.cost and move.candidates >= candidates:
                     return [self._after(state, node, move._replace(candidates=candidates))]
                 moves.append((node, move))
         return [self._after(state, node, move) for node, move in moves]
+
+    def _moves_of(self, state: State, node: int) -> Work[list[NodeMove]]:
+        """Return a node's moves. They depend only on its `Situation`, which many states share, so we cache them."""
+        situation = self._finder.situation(state, node)
+        if situation not in self._moves:
+            paths = yield from self._finder.explore(state, node)
+            if self._invariants:
+                yield from self._invariants.note_views(state, node, paths)
+            self._moves[situation] = self._finder.moves_along(paths)
+        return self._moves[situation]
 
     def _after(self, state: State, node: int, move: NodeMove) -> State:
         sent, observations = move.effect
@@ -169,6 +174,7 @@ class ExhaustiveSearch:
         return self._memo.judge.judge(log.finish(), has_messages=False)
 
     def _check_invariants(self, invariants: InvariantChecker, state: State, on_violation: OnViolation) -> Work[None]:
+        """Report the broken invariants. Unlike checks, they look into nodes, so each has a `Choice` that breaks it."""
         choices = yield from invariants.broken_in(state)
         self.passed |= invariants.evaluated
         for broken, choice in choices.items():
@@ -202,4 +208,9 @@ class ExhaustiveSearch:
 
 
 def _affordable(candidates: frozenset[Candidate], budget: Cost) -> frozenset[Candidate]:
+    """Return the candidates whose debt still fits into the budget, which is what remains of the bounds.
+
+    A move pays only for its cheapest way. A candidate that needed one more timer has that timer as its *debt*, and
+    becomes impossible once other moves have used up all timers.
+    """
     return frozenset((state, received, debt) for state, received, debt in candidates if fits(debt, budget))

@@ -6,6 +6,7 @@ content we cannot see is an error. The other mistake is harmless: equal states w
 
 To make a fingerprint, `describe` flattens the objects into a list of tokens, which we hash. For example, `[1, "a"]`
 gives a tag for the type `list`, then 1, "a", and an end mark. `type_rules.py` says how to take each type apart.
+A second hash follows the first, and covers the order in which each set iterates (`_layout_of`).
 """
 
 import ctypes
@@ -47,7 +48,7 @@ class FlatState(NamedTuple):
 
     tokens: list[object]
     objects: list[object]
-    """The mutable objects and the frozensets among it."""
+    """The mutable objects that the walk has met. Frozensets are listed too, because their layout counts."""
 
 
 def describe(roots: Iterable[object], shared_ids: Container[int] = ()) -> FlatState:

@@ -1,7 +1,8 @@
 """Checks the pattern's invariants in every state of the system, without adding a state to the search.
 
 An invariant is a condition on the variables of all nodes, such as "no two nodes lead in the same term". This module
-builds on the silent transitions of `moves.py`, and on the candidates and debts of `states.py`.
+builds on `moves.py` and `states.py`: the search does not branch at a *silent* transition, which nobody else can notice.
+It keeps the states that a node may thus be in as *candidates*, each with a *debt*: the unpaid cost of its way.
 
 If each change of a variable were a visible move, the search would have to try all orders of those changes. But each
 state of the system is a state of the search, followed by silent transitions, which the search lists anyway. So for each
@@ -103,7 +104,7 @@ class InvariantChecker:
         for node, view in zip(self._nodes_with_variables, choice, strict=True):
             paths = yield from self._finder.explore(state, node)
             last_silent = _resting_views(paths).get(view)
-            if last_silent is None:
+            if last_silent is None:  # The view is a passing one.
                 edges = yield from self._passing_views(state, node, paths)
                 last_silent, _ = edges[view]
                 ending += trace_of(edges[view])
@@ -120,6 +121,7 @@ class InvariantChecker:
         for candidate in paths.silent:
             before, _received, debt = candidate
             for transition in (yield from self._transitions.from_state(before, inbox, state.budget - debt)):
+                # `from_state` may also list transitions that need an unsent message or a larger budget. Skip those.
                 values = self._passing_variables(before, transition.inputs)
                 if not values or transition.message & unsent:
                     continue

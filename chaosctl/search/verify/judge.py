@@ -72,8 +72,8 @@ class Judge:
         self.reads = dict.fromkeys((Timing.GLOBAL_ORDER, Timing.NODE_ORDER, Timing.NO_ORDER), Reads())
         """What the checks of each timing have read so far.
 
-        Each entry includes the entries before it. Checks share caches, so a later check may use rows that only an
-        earlier check was seen to read.
+        The checks run in this order, and each entry includes those before it, because checks share caches. If a
+        GLOBAL_ORDER check has read the operations, a NO_ORDER check may get them from a cache without our seeing it.
         """
         self.message_readers: set[str] = set()
         """The checks that have read the message log, which only a run on live nodes has."""
@@ -93,7 +93,7 @@ class Judge:
                 if recording.pop_message_read():
                     self.message_readers.add(name)
                 if name in self.message_readers and not has_messages:
-                    continue
+                    continue  # Without the message log, its result means nothing.
                 # `counts` says how much a check has compared, such as {"reads": 0}. We trust a check that counts
                 # nothing.
                 has_compared = not result.counts or any(result.counts.values())

@@ -6,6 +6,9 @@ mistake of the model cannot blame a correct protocol.
 A `Step` is one input of one node: a message arrives, a timer fires, a slow sync ends, or the node crashes and restarts.
 A step with `crash_at` is *cut off*: the node crashes at that point of its code, and stays down. The next step is
 then a "crash" of that node, which only has to restart it.
+
+A step is only a wish. It may ask for a message that was never sent, or for a sync or a point that the node never
+reaches. So the methods below get the wanted `step`, and build the step that was really `taken`, which goes to `steps`.
 """
 
 import re
@@ -143,11 +146,7 @@ class LiveRun:
             self._take_and_record(machine, timer_step)
 
     def _take_and_record(self, machine: "_LiveMachine", step: Step) -> None:
-        """Take a single step, and add what really happened to `steps`.
-
-        A step may ask for a slow sync or for a crash at a point, but the node may never reach that sync or point. The
-        step is then recorded without it.
-        """
+        """Take a single step, and add it to `steps`. It keeps its `crash_at` only if the node did crash there."""
         is_armed = machine.arm_for(step)
         taken = self._give_input_and_sync(machine, step)
         if taken is not None:

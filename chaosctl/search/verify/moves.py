@@ -7,6 +7,10 @@ followed by a visible one. This is a partial-order reduction.
 For example, a proposer needs two promises, and n3, n4 and n5 have each sent one. Counting the first promise is silent,
 and the second makes it send its proposal. All six ways to get there have the same effect, so they are one move. The
 states in which they leave the proposer are its candidates after that move (`states.py`).
+
+A candidate is `(node_state, received, debt)`. Timers, crashes and duplicates have a cost, and the *debt* is the cost
+that the search's budget has not paid yet. `take` adds each transition's cost to it, `explore` drops a way whose debt
+exceeds the budget, and `moves_along` takes the cost of the move off again. A set of messages has one bit for each.
 """
 
 from collections import defaultdict

@@ -6,6 +6,9 @@ For example, an acceptor gets a prepare, syncs its promise, and answers. That on
     (prepare, SYNC)       the sync ends at once, and the node answers   0
     (prepare,)            other things happen before the sync ends      SLOW_SYNC
     (prepare, RESTART)    the node crashes during the sync              CRASH
+
+The `Input` for a message is its number, and the requests of clients have the lowest numbers. A `MessageSet` has one bit
+for each number, so 0b101 holds the messages 0 and 2.
 """
 
 from collections.abc import Iterator
@@ -64,7 +67,8 @@ class TransitionTable:
         The list is shared between calls, so it may also have transitions that need other messages or a larger budget.
         The caller must skip them.
         """
-        budget &= CRASHES_AND_SLOW_SYNCS  # Only these two decide which code must run.
+        # `_endings` asks only for crashes and slow syncs, so budgets that differ in the rest can share one list.
+        budget &= CRASHES_AND_SLOW_SYNCS
         key = state, budget
         if key not in self._transitions:
             inputs = [timer_input(index) for index in range(len(state.timers))]
@@ -75,6 +79,8 @@ class TransitionTable:
             without_messages = [each for taken in inputs for each in self._beginning_with(state, taken, budget)]
             self._transitions[key] = 0, without_messages
             yield
+
+        # Add the transitions of one untried message at a time.
         while True:
             tried, transitions = self._transitions[key]  # Read it again: other searches add to it while we pause.
             untried = inbox & ~tried

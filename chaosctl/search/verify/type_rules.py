@@ -1,4 +1,4 @@
-"""How a fingerprint reads an object of each type.
+"""How a fingerprint, by which the search recognises a node's state, reads an object of each type.
 
 Every object is taken apart until only plain values are left. For example, the parts of a dict are its keys and values,
 and the parts of a coroutine are the instruction at which it waits and all that it holds.
@@ -76,6 +76,7 @@ class TypeRule:
     parts_of: _PartsOf | None
     """Lists the parts of an instance, or raises InvisibleState. None if only the type counts."""
     is_mutable: bool
+    """Whether sharing counts: two references to one list behave differently from two equal lists."""
 
 
 @cache

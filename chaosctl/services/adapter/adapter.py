@@ -34,7 +34,7 @@ import msgspec
 
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.file_points import STOP
-from chaosctl.node.host import ArmedPoint, FileDamage, read_settings
+from chaosctl.node.host import ArmedPoint, FileDamage, Settings, read_settings
 from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
 from chaosctl.services.adapter.actions import Actions
 from chaosctl.services.adapter.call_dispatcher import CallDispatcher
@@ -92,8 +92,8 @@ def main() -> None:
 def _run_node(instructions: Instructions) -> NoReturn:
     """Start the service, and serve the runner until either of them exits.
 
-    We first set up the filter through which faults of disks, files and clocks reach the service's system calls. We then
-    start the programs under that filter, run their setup, and wait until they are ready. Only then do we answer `init`.
+    Faults of disks, files and clocks reach the service through a filter on its system calls, which applies to whatever
+    `dispatcher.run` starts. So we build the dispatcher first. We answer `init` only when the programs are ready.
     """
     data_folder = Path.cwd()
     settings = read_settings(os.environ)
@@ -126,15 +126,7 @@ def _run_node(instructions: Instructions) -> NoReturn:
         for damage in settings.damages:
             _damage_file(data_folder, old_files, damage, output)
         dispatcher.run(partial(programs.start, commands, driver.system, driver.container))
-        deadline = time.monotonic() + instructions.start_timeout
-        # The setup is not tied to the first start, because a container may exit before it, and rely on its `restart`.
-        if "setup" not in settings.finished_steps:
-            # Only the setup of a user's program runs under the filter. A server's client library might write while it
-            # holds Python's global lock, which the dispatcher's thread needs to let that write go on.
-            try_setup = partial(dispatcher.run, driver.try_setup) if instructions.boundary else driver.try_setup
-            _repeat_until_no_error(try_setup, deadline, instructions.start_timeout, output)
-            output.report_step("setup")
-        _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout, output)
+        _set_up_and_wait(instructions, settings, driver, dispatcher, output)
 
     # The node is ready, so its file calls no longer belong to its recovery.
     files.phase = ""
@@ -178,6 +170,21 @@ def _wait_for_free_ports(instructions: Instructions) -> None:
     deadline = time.monotonic() + instructions.start_timeout
     while any(map(has_listener, addresses)) and time.monotonic() < deadline:
         time.sleep(POLL_S)
+
+
+def _set_up_and_wait(
+    instructions: Instructions, settings: Settings, driver: SystemDriver, dispatcher: CallDispatcher, output: _Output
+) -> None:
+    """Run the setup unless it is done, and wait until the service is ready. Both share one `start_timeout`."""
+    deadline = time.monotonic() + instructions.start_timeout
+    # The setup is not tied to the first start, because a container may exit before it, and rely on its `restart`.
+    if "setup" not in settings.finished_steps:
+        # Only the setup of a user's program runs under the filter. A server's client library might write while it
+        # holds Python's global lock, which the dispatcher's thread needs to let that write go on.
+        try_setup = partial(dispatcher.run, driver.try_setup) if instructions.boundary else driver.try_setup
+        _repeat_until_no_error(try_setup, deadline, instructions.start_timeout, output)
+        output.report_step("setup")
+    _repeat_until_no_error(driver.why_not_ready, deadline, instructions.start_timeout, output)
 
 
 def _repeat_until_no_error(

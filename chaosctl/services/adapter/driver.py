@@ -55,6 +55,76 @@ Method = Callable[..., Any]
 """A bound method of the `System`."""
 
 
+INSTRUCTIONS_FILE = "service.json"
+"""The file beside a node's data folder, in which the runner leaves the `Instructions` for that node's adapter."""
+
+
+class ServerRecipe(msgspec.Struct, tag=True):
+    """A service with a `kind`: the name of a built-in server, or the path of the user's file."""
+
+    kind: str
+    options: dict[str, Any]
+    """The fields of the class's `Options`. Secrets are still `${NAME}`."""
+
+    def load(self) -> tuple[type[System], dict[str, Any]]:
+        """Return the class, and its options with the secrets."""
+        return load_system(self.kind), expand(self.options)
+
+
+class ProgramRecipe(msgspec.Struct, tag=True):
+    """A service that is the user's program."""
+
+    options: dict[str, Any]
+    """The fields of `ProgramOptions`. Secrets are still `${NAME}`."""
+    has_effects: bool = False
+    """Whether the operations are the user's own, such as "order", which return the ID of what they have written.
+
+    Otherwise they are the operations of a standard workload, such as "read".
+    """
+
+    def load(self) -> tuple[type[System], dict[str, Any]]:
+        """Return the class, and its options with the secrets."""
+        from chaosctl.services.adapter import program  # noqa: PLC0415 - servers need no HTTP library.
+
+        # The options are templates, so braces in a secret must be escaped. Otherwise they would be placeholders.
+        options = expand(self.options, as_literal)
+        return program.ProgramWithEffects if self.has_effects else program.Program, options
+
+
+class Instructions(msgspec.Struct):
+    """How to start and use one node. Times are in seconds."""
+
+    recipe: ServerRecipe | ProgramRecipe
+    node: ServerNode
+    namespaces: list[str]
+    """Paths of the namespaces to enter, if the node has a network of its own."""
+    start_timeout: float
+    timeout: float
+    """How long a client waits for an answer."""
+    has_leader: bool = False
+    """Whether the adapter polls `System.term_led`."""
+    boundary: Boundary | None = None
+    """What the node may connect to. Set only for a user's program that the adapter starts on this machine."""
+    disk_calls: frozenset[str] = frozenset()
+    """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
+    has_clock_fault: bool = False
+
+    def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
+        """Fill in a command's placeholders with this node's values and `more_values`. Secrets remain as `${NAME}`."""
+        options = self.recipe.options if isinstance(self.recipe, ProgramRecipe) else {}
+        member = options.get("member", "{address}")
+        values = {**node_values(self.node, member), **options.get("addresses", {}), **more_values}
+        return fill_command(words, values, self.node, member)
+
+    @classmethod
+    def read(cls, data_folder: Path) -> "Instructions":
+        return msgspec.json.decode((data_folder.parent / INSTRUCTIONS_FILE).read_bytes(), type=cls)
+
+    def write(self, data_folder: Path) -> None:
+        """Write the file that the adapter of the node with this data folder reads when it starts."""
+        (data_folder.parent / INSTRUCTIONS_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)))
+
+
 class NotReady(NamedTuple):
     """Why a step of the start has to be tried again."""
 
@@ -66,7 +136,7 @@ class NotReady(NamedTuple):
 class SystemDriver:
     """Calls a System from any thread. On a programming error in the user's file, it calls `abort` with a message."""
 
-    def __init__(self, instructions: "Instructions", abort: Callable[[str], NoReturn] = sys.exit) -> None:
+    def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
         system_class, written_options = instructions.recipe.load()
         options = msgspec.convert(written_options, system_class.Options)
         node = instructions.node
@@ -253,73 +323,3 @@ def _location(error: Exception, method: Method, file: str) -> str:
         return f"{name}:{lines[-1]}"
     code = getattr(method, "__code__", None)
     return f"{name}:{code.co_firstlineno}" if code and code.co_filename == file else name
-
-
-INSTRUCTIONS_FILE = "service.json"
-"""The file beside a node's data folder, in which the runner leaves the `Instructions` for that node's adapter."""
-
-
-class ServerRecipe(msgspec.Struct, tag=True):
-    """A service with a `kind`: the name of a built-in server, or the path of the user's file."""
-
-    kind: str
-    options: dict[str, Any]
-    """The fields of the class's `Options`. Secrets are still `${NAME}`."""
-
-    def load(self) -> tuple[type[System], dict[str, Any]]:
-        """Return the class, and its options with the secrets."""
-        return load_system(self.kind), expand(self.options)
-
-
-class ProgramRecipe(msgspec.Struct, tag=True):
-    """A service that is the user's program."""
-
-    options: dict[str, Any]
-    """The fields of `ProgramOptions`. Secrets are still `${NAME}`."""
-    has_effects: bool = False
-    """Whether the operations are the user's own, such as "order", which return the ID of what they have written.
-
-    Otherwise they are the operations of a standard workload, such as "read".
-    """
-
-    def load(self) -> tuple[type[System], dict[str, Any]]:
-        """Return the class, and its options with the secrets."""
-        from chaosctl.services.adapter import program  # noqa: PLC0415 - servers need no HTTP library.
-
-        # The options are templates, so braces in a secret must be escaped. Otherwise they would be placeholders.
-        options = expand(self.options, as_literal)
-        return program.ProgramWithEffects if self.has_effects else program.Program, options
-
-
-class Instructions(msgspec.Struct):
-    """How to start and use one node. Times are in seconds."""
-
-    recipe: ServerRecipe | ProgramRecipe
-    node: ServerNode
-    namespaces: list[str]
-    """Paths of the namespaces to enter, if the node has a network of its own."""
-    start_timeout: float
-    timeout: float
-    """How long a client waits for an answer."""
-    has_leader: bool = False
-    """Whether the adapter polls `System.term_led`."""
-    boundary: Boundary | None = None
-    """What the node may connect to. Set only for a user's program that the adapter starts on this machine."""
-    disk_calls: frozenset[str] = frozenset()
-    """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
-    has_clock_fault: bool = False
-
-    def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
-        """Fill in a command's placeholders with this node's values and `more_values`. Secrets remain as `${NAME}`."""
-        options = self.recipe.options if isinstance(self.recipe, ProgramRecipe) else {}
-        member = options.get("member", "{address}")
-        values = {**node_values(self.node, member), **options.get("addresses", {}), **more_values}
-        return fill_command(words, values, self.node, member)
-
-    @classmethod
-    def read(cls, data_folder: Path) -> "Instructions":
-        return msgspec.json.decode((data_folder.parent / INSTRUCTIONS_FILE).read_bytes(), type=cls)
-
-    def write(self, data_folder: Path) -> None:
-        """Write the file that the adapter of the node with this data folder reads when it starts."""
-        (data_folder.parent / INSTRUCTIONS_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)))

@@ -106,7 +106,11 @@ class FileWatcher:
         return False
 
     def _hold_if_due(self, step: FileStep, filter_fd: int, call: SystemCall) -> bool:
-        """Count a step, and return whether a crash is due at it. Its call then stays without an answer."""
+        """Count a step, and return whether a crash is due at it.
+
+        If so, its call stays without an answer, and `_stop_at` takes over after HOLD_S. `_is_holding` then stays set
+        until the runner kills us, unless `_stop_at` finds the point disarmed.
+        """
         self._count(step)
         for armed, side in self._due_points(step):
             if armed.action != "crash":

@@ -4,9 +4,12 @@ Each table, the part of a key before its first slash, is a stream, and each key 
 cache in memory, and a sync writes all its changes in one Redis transaction. A broken connection may mean that Redis has
 crashed. The cache is then loaded again, so that the role loses whatever Redis has lost.
 
-A *durable event* is a role's report to the runner that must arrive only if the writes before it are stored. So it is
-held until the next sync, which stores it in `EVENT_TABLE` together with those writes. Then it moves to the node's
-*outbox*, which sends it to the runner (node/reporter.py), and a later sync deletes it from Redis.
+A *durable event* is a role's report to the runner that must arrive only if the writes before it are stored:
+
+    1. It waits in `held`. A crash loses it, together with those writes.
+    2. A sync stores both in Redis, the event in `EVENT_TABLE`. After a crash, `open` finds it there, and does step 3.
+    3. It moves to the *outbox* on the node's own disk, which sends it to the runner (node/reporter.py).
+    4. The next sync deletes it from Redis.
 """
 
 from collections.abc import Iterable

@@ -136,7 +136,10 @@ os.register_at_fork(after_in_child=this_owner.cache_clear)
 
 
 def remove_labelled(engine: Engine, label: str, value: str) -> None:
-    """Remove all that has this value in a label. Blocks."""
+    """Remove the containers, networks and volumes that have this value in a label. Blocks.
+
+    Images may be shared, so they go by their tags instead, and only if `value` is the name of their owner.
+    """
     filters = {"label": f"{label}={value}"}
     remove_container = partial(engine.remove_container, v=True, force=True)
     for round_number in range(MAX_REMOVAL_ROUNDS):  # A removal fails while the engine still works on that thing.

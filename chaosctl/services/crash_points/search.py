@@ -271,14 +271,7 @@ class PointSearch:
                 point = CrashPoint(service_by_node[event.node], names.general(event.step), side, action)
                 by_point[point].append(observation)
 
-        # After a crash, a node repeats steps that it also takes under load or in an action. Such a step has its points
-        # already, so drop the duplicates that were seen only after a crash.
-        only_after_crash = {point for point, seen in by_point.items() if seen[0].lead_up.crashes}
-        steps_without_crash = {point.step for point in by_point.keys() - only_after_crash}
-        for point in only_after_crash:
-            if point.step in steps_without_crash:
-                del by_point[point]
-        return dict(by_point)
+        return _without_repeats_after_crash(by_point)
 
     def _cases_at(self, points: Iterable[CrashPoint]) -> Iterator[CrashCase]:
         power_cut_choices = [False] if self._why_no_power_cuts() else [False, True]
@@ -305,3 +298,17 @@ class PointSearch:
         if "no-fsync" in self.experiment.expect.promises:
             return 'the file says promise = "no-fsync"'
         return "" if self._can_cut_power else "this machine cannot cut the power of a disk"
+
+
+def _without_repeats_after_crash(
+    by_point: dict[CrashPoint, list[FileObservation]],
+) -> dict[CrashPoint, list[FileObservation]]:
+    """Drop each point that was seen only after a crash, if its file step also has a point that needs no crash.
+
+    For example, a node renames its snapshot in the action `compact`, and again after a crash. Only the points of the
+    action stay. The simplest lead-up comes first in each list, so if that has a crash, all have.
+    """
+    only_after_crash = {point for point, seen in by_point.items() if seen[0].lead_up.crashes}
+    steps_without_crash = {point.step for point in by_point.keys() - only_after_crash}
+    repeats = {point for point in only_after_crash if point.step in steps_without_crash}
+    return {point: seen for point, seen in by_point.items() if point not in repeats}

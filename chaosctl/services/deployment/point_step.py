@@ -93,6 +93,16 @@ class PointStep:
         if not must_arm_at_once:
             await self._write_for(BUSY_NS)
 
+        last_crash = await self._run_chain(faults, sole_copy)
+
+        self._workload.is_holding = True  # Now locks stay held too. The recovery ends the hold, as after any step.
+        self._clients.open_loop.is_paused = False
+        await self._restart(last_crash)
+        await sole_copy.end()
+        await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
+
+    async def _run_chain(self, faults: list[FaultTable], sole_copy: SoleCopy) -> PlannedFault | None:
+        """Apply the crashes, each of which ends the one before it. Return the last that struck, to be ended too."""
         last_crash: PlannedFault | None = None
         for crash, action, stop, has_later_stop in _crashes_in(faults):
             # The chain "crash, restart, clean stop" tests whether the stop keeps what the node has just recovered. A
@@ -108,12 +118,7 @@ class PointStep:
                 break
             last_crash = planned
             sole_copy.saw_crash()
-
-        self._workload.is_holding = True  # Now locks stay held too. The recovery ends the hold, as after any step.
-        self._clients.open_loop.is_paused = False
-        await self._restart(last_crash)
-        await sole_copy.end()
-        await self._clock.wait_while(self.schedule.is_busy)  # An action may outlast the wait for its point.
+        return last_crash
 
     async def _crash(self, crash: Crash, action: Operator | None, last_crash: PlannedFault | None) -> PlannedFault:
         """Arm a crash, begin the restart or the action that it is to interrupt, and wait for its point."""

@@ -71,30 +71,34 @@ class StepFaults:
         await self._clock.sleep(self._recovery_timeout_ns)
 
     async def _run_alone(self, fault: FaultTable) -> None:
-        """Apply a fault, and wait until it has ended.
-
-        It ends in one of three ways: when the right nodes lead, when the majority serves, or by itself.
-        """
+        """Apply a fault, and wait until it has ended."""
         if isinstance(fault, Crash) and fault.when is None:
             await self._load.write_just_before_crash()
 
         if fault.awaits_leaders():
-            planned = await self._apply_until_it_may_end(fault)
-            if isinstance(fault, Disk) and fault.adaptive and not self._schedule.has_effect(planned):
-                self._journal.event(NotTried, fault=planned.name, why="chaosctl saw no sync of its target meanwhile")
-            self._schedule.end(planned)
-            return
-        if self._awaits_majority(fault):
-            # We end the fault ourselves. It still keeps its length, from which a pause times its `head_start`.
-            planned = self._schedule.add(fault, has_timer=False)
-            self._schedule.stop_waiting(planned)
-            start_ns = self._clock.now_ns()
-            if isinstance(fault, Pause):
-                await self._load.spare_paused_nodes(fault)
-            await self._wait_until_it_may_end(fault, elapsed_ns=self._clock.now_ns() - start_ns)
-            self._schedule.end(planned)
-            return
+            await self._run_until_leaders_react(fault)
+        elif self._awaits_majority(fault):
+            await self._run_until_majority_serves(fault)
+        else:
+            await self._run_until_it_ends_itself(fault)
 
+    async def _run_until_leaders_react(self, fault: FaultTable) -> None:
+        planned = await self._apply_until_it_may_end(fault)
+        if isinstance(fault, Disk) and fault.adaptive and not self._schedule.has_effect(planned):
+            self._journal.event(NotTried, fault=planned.name, why="chaosctl saw no sync of its target meanwhile")
+        self._schedule.end(planned)
+
+    async def _run_until_majority_serves(self, fault: FaultTable) -> None:
+        # We end the fault ourselves. It still keeps its length, from which a pause times its `head_start`.
+        planned = self._schedule.add(fault, has_timer=False)
+        self._schedule.stop_waiting(planned)
+        start_ns = self._clock.now_ns()
+        if isinstance(fault, Pause):
+            await self._load.spare_paused_nodes(fault)
+        await self._wait_until_it_may_end(fault, elapsed_ns=self._clock.now_ns() - start_ns)
+        self._schedule.end(planned)
+
+    async def _run_until_it_ends_itself(self, fault: FaultTable) -> None:
         planned = await self._begin_when_triggered(fault)
         if isinstance(fault, Pause):
             await self._load.spare_paused_nodes(fault)
@@ -163,7 +167,7 @@ class StepFaults:
         self._clock.call_at(self._clock.now_ns(), lambda: self._schedule.end(stall))
         crashed = await self._apply_until_it_may_end(crash)
         self._schedule.end(crashed)
-        self._schedule.end(stall)
+        self._schedule.end(stall)  # In case the timer has not run yet. Ending a fault twice is harmless.
 
     async def _crash_before_replication(self, delay: Delay, crash: Crash) -> None:
         """Test whether the system acknowledges a write that no other node has yet: delay messages, write, and crash."""

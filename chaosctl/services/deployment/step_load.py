@@ -35,7 +35,16 @@ FIRST_REQUESTS_NS = 200 * NS_PER_MS
 
 
 class StepLoad:
-    """Steers the clients."""
+    """Steers the clients.
+
+    Between steps they race, and each step then calls the methods that suit its faults:
+
+        a crash                  write_just_before_crash, the crash
+        a delay, then a crash    pause, the delay, write_then_read, the crash, read_from_survivors
+
+    `pause` stops the whole steady load, until `resume` or `write_then_read`. It has nothing to do with the fault
+    `Pause`, which stops a node.
+    """
 
     def __init__(self, parts: Parts[ServiceExperiment], random: Random) -> None:
         self._experiment = parts.experiment

@@ -84,7 +84,9 @@ def draw_steps(
     steps: list[PlannedStep] = []
     previous_name = None
     while not steps or needed_s(steps) < length_s / stretch:
-        choices = _candidates(experiment, left_out, random, elects=elects).draw_group(previous_name, random)
+        # Each step takes three draws: nodes and times for all candidates, then a group of them, then one of that group.
+        candidates = _candidates(experiment, left_out, random, elects=elects)
+        choices = candidates.draw_group(previous_name, random)
         if not choices:
             return []
         for choice in choices:  # A kind of step keeps its first weight for the whole run.
@@ -101,7 +103,7 @@ class _Candidates(NamedTuple):
     of_plan: list[PlannedStep]
     """Those of the default plan. They get only `PLAN_SHARE` of the draws, if there are preferred steps."""
     preferred: list[PlannedStep]
-    """Those of this module, and a few of the plan."""
+    """Those of this module. A single service's actions and changes of leader are in both lists, to come more often."""
 
     def draw_group(self, previous_name: str | None, random: Random) -> list[PlannedStep]:
         """Return the group from which the next step is drawn. `previous_name` is None for the first step."""

@@ -133,8 +133,13 @@ def steps_of(faults: Sequence[FaultTable]) -> list[FaultStep]:
 
 def _joins(step: FaultStep, fault: Crash | Operator) -> bool:
     """Return whether a fault forms a pair or a chain with the step before it."""
-    if not step.followed_by(fault).is_chain:
-        return not step.second and _form_pair(step.fault, fault)
+    if step.followed_by(fault).is_chain:  # This tells only that it would end as a chain does.
+        return _form_chain(step, fault)
+    return not step.second and _form_pair(step.fault, fault)
+
+
+def _form_chain(step: FaultStep, fault: Crash | Operator) -> bool:
+    """Return whether all faults of the step may stand in a chain that ends with `fault`."""
     if fault.at is None:
         return False
     for earlier in step.faults:

@@ -6,6 +6,7 @@ to the receiver at that time:
     sender --> Pipe.read --> segments in flight --> Pipe.deliver --> receiver
 
 Most bytes meet no fault, and have nothing ahead of them. `read` hands those over itself, which saves turns of trio.
+On a *labelled* connection, we also know the messages in the bytes, so a fault can hit just one, such as a COMMIT.
 
 Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
 again until it has healed. Only a reset, or a power cut of the sender, loses them.
@@ -149,7 +150,7 @@ class Pipe:
             for part in self._split_at_faults(await self._without_tls(data)):
                 if part.ending is _Flag.REFUSAL:
                     await self._transmit(part.ending, part.messages, part.delay_ns)
-                    while await self._sender.receive():
+                    while await self._sender.receive():  # Discard all that follows the refused request.
                         pass
                     self.closed.set()
                     return
@@ -171,10 +172,14 @@ class Pipe:
         await self._transmit(_Flag.RST)
 
     async def _receive(self) -> bytes:
-        """Return the sender's next data. An unfinished request goes on alone if its rest does not come."""
+        """Return the sender's next data. An unfinished request goes on alone if its rest does not come.
+
+        If the head of a request comes without its body, `_split_at_faults` keeps it in `_unfinished`, and puts it in
+        front of the next data. We stop waiting for that data at a close, or at the limits of size and time.
+        """
         if not self._unfinished:
             return await self._sender.receive()
-        data = None
+        data = None  # It stays None at a limit, and is empty after a close.
         if len(self._unfinished) < MAX_UNFINISHED_BYTES:
             with trio.move_on_at(self._unfinished_deadline):
                 data = await self._sender.receive()
@@ -208,7 +213,8 @@ class Pipe:
         parts = [_Part(data)]
         part_start = 0
         for start, message in self._labelled_connection.read(received, from_client=self._from_client):
-            message_start = start and start + kept_size
+            # `start` is an offset in `received`. A message at 0 includes the bytes that we have kept.
+            message_start = kept_size + start if start else 0
             decision = self._network.intercept(message)
             if decision.delay_ns or decision.ends_connection or message.refusal_status:
                 boundary = max(message_start, part_start)  # Messages of different AMQP channels may overlap.
@@ -223,7 +229,7 @@ class Pipe:
                 parts[-1].ending = _Flag.REFUSAL
                 return parts
 
-        if kept_size and not parts[-1].messages:
+        if kept_size and not parts[-1].messages:  # The kept request has still not ended.
             self._unfinished = data
             return []
         if self._from_client and (unfinished_start := self._labelled_connection.unfinished_start()) is not None:
@@ -243,7 +249,11 @@ class Pipe:
         return self._network.is_clear(*self._possible_links[0])
 
     async def _hand_over(self, part: _Part) -> None:
-        """Give the receiver what it takes without a wait. An empty segment makes `deliver` send the rest."""
+        """Give the receiver what it takes without a wait. An empty segment makes `deliver` send the rest.
+
+        The rest waits in `_unsent` and not in that segment, because `deliver` would encrypt it a second time. Nothing
+        else is in flight, so the empty segment is the next one that `deliver` gets.
+        """
         self._unsent = self._receiver.send_nowait(self._with_tls(part.data))
         if self._unsent:
             await self._transmit(b"", part.messages)
@@ -284,6 +294,7 @@ class Pipe:
         async for segment, due_ns, messages in self._receive_channel:
             await self._wait_for_arrival(segment, due_ns)
             await self._wait_for_holds(segment, messages)
+            # A pause is no fault: the runner reads the server's data before the message changes it.
             for message in messages:
                 if message.pause and not (message.hold or message.faults):
                     await message.pause()
@@ -297,8 +308,7 @@ class Pipe:
                     server = self._receiver if self._from_client else self._sender
                     server.has_forgotten.set()
                 raise ConnectionResetError
-            unsent, self._unsent = self._unsent, b""
-            await self._receiver.send(unsent or (self._with_tls(segment) if isinstance(segment, bytes) else segment))
+            await self._send_to_receiver(segment)
             self._note_delivered(messages)
             await self._wait_for_late_answer(messages)
             if segment is _Flag.FIN:
@@ -306,6 +316,13 @@ class Pipe:
 
             self._in_flight_bytes -= _data_bytes(segment) + SEGMENT_OVERHEAD_BYTES
             self._window_waiters.unpark()
+
+    async def _send_to_receiver(self, segment: Segment) -> None:
+        if self._unsent:  # This is the empty segment of `_hand_over`.
+            segment, self._unsent = self._unsent, b""
+        elif isinstance(segment, bytes):
+            segment = self._with_tls(segment)
+        await self._receiver.send(segment)
 
     async def _wait_for_holds(self, segment: Segment, messages: Sequence[LabelledMessage]) -> None:
         """Wait while a fault keeps a message back. An HTTP request waits as in a load balancer, without a connection.
@@ -322,6 +339,7 @@ class Pipe:
                 await message.hold()
 
     async def _wait_for_late_answer(self, messages: Sequence[LabelledMessage]) -> None:
+        """If a client has left while its request was held, let the server answer before it gets the close."""
         if messages and messages[-1].is_abandoned and messages[-1].hold and self._from_client:
             with trio.move_on_after(MAX_LATE_ANSWER_S):
                 await self._receiver.data_waiters.park()
@@ -470,6 +488,8 @@ class Endpoint:
             self._note_broken(error)
             return b""
         except trio.ClosedResourceError:
+            # We have closed the socket ourselves. After `disconnect_during`, we go on with the new socket. After
+            # `replace_by`, we return its data once, and then nothing, which looks like a close.
             if self._reconnected is not None:
                 await self._reconnected.wait()
                 self._reconnected = None

@@ -117,6 +117,7 @@ class TcpProxy(Carrier):
 
         with upstream, ExitStack() as later_sockets:
             server = Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
+            # A hold may close the connection to the server, and open another (`Endpoint.disconnect_during`).
             server.new_socket = lambda: later_sockets.enter_context(self._loopback.new_socket())
             await forwarder.forward(client, server, Address(HOST, port.inside_port))
 
@@ -190,6 +191,8 @@ class Forwarder:
         if labels is not None:
             labels.close()
         if is_broken:
+            # Usually both sides get a reset at once. But if one side has *forgotten* the connection, as after a power
+            # cut, the other must not learn that until it sends something. The pipe to the side that forgot awaits this.
             half_open_pipe = requests if server.has_forgotten.is_set() else responses
             await half_open_pipe.wait_while_half_open(self._has_keep_alive)
             client.reset()

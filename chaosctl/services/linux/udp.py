@@ -82,6 +82,7 @@ class _Signs:
         for each in sorted(sockets):
             is_reached = any((other.port, each.port) in flows for other in sockets if other.node != each.node)
             outside = self._outside_addresses.get((each.node, each.port))
+            # Datagrams for a declared port go to its outside address, where we can catch them in place of the proxy.
             if outside and self._receive(outside):
                 is_reached = True
             if outside or is_reached or self._seems_to_listen(each):
@@ -94,7 +95,8 @@ class _Signs:
         flows = {(each.port, each.remote_port) for each in sockets}
         nodes = {each.node for each in sockets}
         if len(nodes) > 1:  # Otherwise no node has a socket from which it could reach another one.
-            flows |= {UDP_PORTS.unpack(head) for head in self._receive(address=None) if len(head) == UDP_PORTS.size}
+            sniffed_heads = self._receive(address=None)  # Of all datagrams in the network, from a raw socket.
+            flows |= {UDP_PORTS.unpack(head) for head in sniffed_heads if len(head) == UDP_PORTS.size}
         return flows
 
     def _seems_to_listen(self, node_socket: _NodeSocket) -> bool:

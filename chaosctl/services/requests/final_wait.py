@@ -61,12 +61,7 @@ class FinalWait:
     def add_reading(
         self, reading: Reading, incomplete: int, now_ns: int, stalls: Sequence[CpuStall] = ()
     ) -> WaitEnding | None:
-        """Take the next reading, with the number of IDs that lack an effect. Return why the wait is over, or None.
-
-        `stalls` are the times at which a busy machine kept a process from running. The application could not work
-        then, so before an effect counts as lost, the wait is extended by the time that they disturbed. If they
-        disturbed 2 s of a wait that would end after 5 s, it ends after 7 s. The extension is at most the timeout.
-        """
+        """Take the next reading, with the number of IDs that lack an effect. Return why the wait is over, or None."""
         self._detector.add_reading(reading, now_ns)
         work = incomplete + sum(reading.pending.values())
         if not reading.error and work < self._least_work:
@@ -80,13 +75,22 @@ class FinalWait:
             self.overtime_ns = 0
             return ending
 
+        return ending if self._has_made_up_for(stalls, now_ns) else None
+
+    def _has_made_up_for(self, stalls: Sequence[CpuStall], now_ns: int) -> bool:
+        """Update `overtime_ns` while an effect seems lost, and return whether that overtime is enough.
+
+        `stalls` are the times at which a busy machine kept a process from running. The application could not work
+        then, so it may only look idle, and the wait is extended by the time that they disturbed. If they disturbed 2 s
+        of a wait that would end after 5 s, it ends after 7 s. The extension is at most the timeout.
+        """
         if self._due_ns is None:
             self._due_ns = now_ns
         self.overtime_ns = now_ns - self._due_ns
         # A stall that is tiny compared with the wait makes no difference.
         min_delay_ns = MIN_DELAY_SHARE * (self._due_ns - self._since_ns)
         disturbed_ns = lost_to_delays_ns(stalls, self._since_ns, now_ns, min_delay_ns)
-        return ending if self.overtime_ns >= min(disturbed_ns, self._timeout_ns) else None
+        return self.overtime_ns >= min(disturbed_ns, self._timeout_ns)
 
     def _ending_on_quiet_machine(self, incomplete: int, now_ns: int) -> WaitEnding | None:
         """Return why the wait would be over if the machine had not stalled, or None."""

@@ -80,20 +80,20 @@ class Relay:
         A request of a scenario waits for `patience_s` beyond `workload.timeout`.
         """
         request.log_mark = LogMark(self._members)
-        if request.http is None:
+        if request.http is None:  # An operation of the experiment file, whose request the adapter builds itself.
             row = await self._clients.complete(Invocation(request.name, request.key, node=node, probe=not is_counted))
             if row.type == "ok":
                 return Reply("ok", row, None)
             return Reply("refused" if row.refused else "error", row, None)
 
         name = f"{REQUEST_FILE_PREFIX}{next(self._file_numbers)}"
-        file = self._members.data_directory(node).with_name(name).absolute()
-        response_file = file.with_suffix(".response")
-        file.write_bytes(msgspec.msgpack.encode(request.http))
+        request_file = self._members.data_directory(node).with_name(name).absolute()
+        response_file = request_file.with_suffix(".response")
+        request_file.write_bytes(msgspec.msgpack.encode(request.http))
         request.is_under_way = True
         sent_s = time.monotonic()
         try:
-            order = RelayOrder(str(file), str(response_file), refusals, request.expected, patience_s)
+            order = RelayOrder(str(request_file), str(response_file), refusals, request.expected, patience_s)
             invocation = self._workload.of_scenario(request.name, request.key, node, msgspec.structs.asdict(order))
             row = await self._clients.complete(
                 msgspec.structs.replace(invocation, probe=not is_counted, patience_s=patience_s)
@@ -107,7 +107,7 @@ class Relay:
             return Reply(str(response.status), row, response)
         finally:
             request.is_under_way = False
-            file.unlink()
+            request_file.unlink()
             response_file.unlink(missing_ok=True)
 
     async def tunnel(self, node: str, scenario: trio.SocketStream, first_bytes: bytes) -> bool:

@@ -5,11 +5,12 @@ it is lost only if a dequeue found the queue empty after the message was acknowl
 
 For example, after "a" and then "b" were enqueued and acknowledged, one client dequeues:
 
-    a           b is *missing*: it may still be in the queue, so the result is unknown
-    a, empty    b is *lost*
-    a, b, c     c is *invented*
-    a, a, b     a is *duplicated*, which `total-queue` allows
-    b, a        a is *overtaken*, which `total-queue` allows
+    a              b is *missing*: it may still be in the queue, so the result is unknown
+    a, empty       b is *lost*
+    a, ?, empty    the unanswered dequeue may have taken b, so the result is unknown
+    a, b, c        c is *invented*
+    a, a, b        a is *duplicated*, which `total-queue` allows
+    b, a           a is *overtaken*, which `total-queue` allows
 
 A *drain* is an operation that dequeues until the queue is empty, and returns all messages that it took.
 """

@@ -103,16 +103,24 @@ def shrink(operations: list[ObjectOperation], model: Model, last: ObjectOperatio
 
     `last` is the operation whose return ends the invalid prefix. It always stays.
     """
-    counterexample = list(operations)
     if isinstance(model, Register):
         # For a register, `zones.py` may name a few operations that contradict each other. If these operations
         # and their writers are invalid by themselves, we shrink them instead of the whole history.
         conflict = decide_linearizability(operations, model, MAX_CONFIGURATIONS).conflict
         core = _with_writers(operations, (*conflict, last))
         if _is_invalid(core, model):
-            counterexample = core
+            return _without_needless_reads(core, model, last)
+    return _without_needless_reads(operations, model, last)
 
-    # Remove ever smaller chunks of reads, as in delta debugging.
+
+def _without_needless_reads(
+    operations: list[ObjectOperation], model: Model, last: ObjectOperation
+) -> list[ObjectOperation]:
+    """Remove ever smaller chunks of reads, as in delta debugging, and keep each removal that leaves a violation.
+
+    Of 8 reads, we try all 8, then each 4, each 2, and each single one.
+    """
+    counterexample = list(operations)
     read_numbers = [each.number for each in counterexample if each.f in model.reads and each is not last]
     chunk_size = len(read_numbers)
     budget = MAX_SHRINK_WORK

@@ -50,7 +50,10 @@ def _with_replacements(
     surviving = with_ancestors(values_at_end, replacements)
     noticed = with_ancestors(_values_of_stale_reads(seen.reads), replacements)
     lost = set(_checkable_writes(seen, noticed - surviving, values_at_end))
-    _fill_in_unmerged(_checkable_writes(seen, surviving, values_at_end), seen.reads, replacements)
+    # A write that survives may still have been late to reach the replica that answered a read.
+    surviving_writes = _checkable_writes(seen, surviving, values_at_end)
+    _fill_in_unmerged(surviving_writes, seen.reads, replacements)
+    # If a final read misses a write that we have not counted as lost, our count is only a lower bound.
     return Visibility(seen.writes, seen.reads, lost, is_exact=missed_by_final_reads(seen.reads) <= lost)
 
 

@@ -71,7 +71,11 @@ class Attempt(NamedTuple):
 
     @property
     def must_match_own_run(self) -> bool:
-        """Whether it must end like its own reference run. Otherwise, any planned abort of the route will do."""
+        """Whether it must end like its own reference run. Otherwise, any planned abort of the route will do.
+
+        A valid payment that aborts may end like the one with a declined card, or like the one that is out of stock. But
+        if the declined card itself gets its usual answer, it must leave what it usually leaves.
+        """
         return self.may_be_other_success or (self.is_planned_abort and self.is_acknowledged)
 
 
@@ -146,6 +150,7 @@ def _grade_against_planned_aborts(leftovers: Leftovers, attempt: Attempt) -> _Gr
         excused = [row for row in wrong if kind_of(row) in kept_kinds and not statuses.unfinished_paths(row)]
         wrong = without_rows(wrong, excused)
         doubtful += excused
+    # With `must_match_own_run`, the only planned abort is the attempt's own run, from which it differs.
     if attempt.must_match_own_run and _compared_rows(planned_aborts[0], attempt):
         # A request that is turned down anyway may have lost the mail that says so, so ask about all that it left.
         doubtful = without_rows(leftovers.rows, wrong)

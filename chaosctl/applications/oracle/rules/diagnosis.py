@@ -77,11 +77,7 @@ def diagnose(anomaly: TrialAnomaly, analysis: TrialAnalysis, choices: Sequence[l
         around = partial_work or [diff for diff in analysis.diffs if diff.ending is Ending.NOTHING]
         anomaly = anomaly._replace(other_endings=[*around, *anomaly.other_endings])
     harm = DataHarm.NOT_ATOMIC if partial_work else harm_of(anomaly, deviations, analysis)
-    # What a failed attempt has left counts as "lost" work, even if it is a row too many. `[expect.accept]` accepts
-    # findings by their kind, and a user who accepts an extra refund beside the goods ("doubled") must still learn of a
-    # refund in place of the goods ("lost").
-    is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
-    kind: SymptomKind = "lost" if is_left_by_failure else anomaly.type.kind
+    kind = _first_kind(anomaly, partial_work)
     may_be_late = _may_be_late(anomaly)
     return Diagnosis(
         anomaly=anomaly,
@@ -110,6 +106,16 @@ def _as_partial_work(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> Between 
     if anomaly.type in (invariants.TOO_MUCH, invariants.TOO_LITTLE):
         return endings_around(analysis)
     return None
+
+
+def _first_kind(anomaly: TrialAnomaly, partial_work: Between | None) -> SymptomKind:
+    """Return the kind of the anomaly's type, or "lost" for what a failed attempt has left, even an extra row.
+
+    `[expect.accept]` accepts findings by their kind. A user who accepts an extra refund beside the goods ("doubled")
+    must still learn of a refund in place of the goods ("lost").
+    """
+    is_left_by_failure = partial_work or (anomaly.type is invariants.TOO_MUCH and anomaly.ending is Ending.NOTHING)
+    return "lost" if is_left_by_failure else anomaly.type.kind
 
 
 def _refined_kind(kind: SymptomKind, harm: DataHarm | None, analysis: TrialAnalysis) -> SymptomKind:

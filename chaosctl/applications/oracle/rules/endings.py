@@ -187,7 +187,10 @@ class TrialAnalysis:
         race, name = self.trial.race, self.request.name
         must_count_once = race == "twice" and self.request.is_idempotent
         if race and not must_count_once:
-            yield from self._allowed_endings_of_race()
+            held_first = self.baseline(self.trial.requests, race)
+            other_first = self.baseline(self.trial.requests[::-1], race)
+            yield from self._endings_if_one_fails(held_first, other_first)
+            yield from self._serial_endings(held_first, other_first)
             return
         if once := self.baseline([name]):
             ending = Ending.ONCE if race else Ending.NO_FAULT
@@ -196,16 +199,20 @@ class TrialAnalysis:
         if may_count_twice and (twice := self.baseline([name, name], "twice")):
             yield Ending.TWICE, twice.changes
 
-    def _allowed_endings_of_race(self) -> Iterator[tuple[Ending, list[Change]]]:
-        trial = self.trial
-        held_first = self.baseline(trial.requests, trial.race)
-        other_first = self.baseline(trial.requests[::-1], trial.race)
+    def _endings_if_one_fails(
+        self, held_first: ReferenceRun | None, other_first: ReferenceRun | None
+    ) -> Iterator[tuple[Ending, list[Change]]]:
+        """Yield for each failed request of a race the changes of its rival alone.
 
+        If "pay" is HELD and "cancel" fails, those are the first changes of `held_first`, which sends "pay" and then
+        "cancel". So that run goes with the answer of OTHER, and `other_first` with that of HELD. In all races but
+        "together", the rival is the same request, sent once.
+        """
+        trial = self.trial
         may_have_no_effect = list(self.has_failed)
         if trial.answers and trial.hold.has_stale_write:
             # Many libraries raise an error at the release of an expired lock, but that takes no write back.
             may_have_no_effect[HELD] = False
-        # If one request has no effect, the race ends like the first half of the order in which that request is second.
         for run, may_lack_second in zip((held_first, other_first), reversed(may_have_no_effect), strict=False):
             if not may_lack_second:
                 continue
@@ -215,6 +222,10 @@ class TrialAnalysis:
             elif run:
                 yield Ending.ONE_FAILS, run.first_changes
 
+    def _serial_endings(
+        self, held_first: ReferenceRun | None, other_first: ReferenceRun | None
+    ) -> Iterator[tuple[Ending, list[Change]]]:
+        trial = self.trial
         # The answers may rule out one order. If they rule out both, `at_most_one_winner` reports that.
         orders = []
         if _allows_successes(held_first, trial.answers):
@@ -352,6 +363,7 @@ class TrialAnalysis:
         yield _DoneWork(attempt_count=0, changes=[])
         if once := self.baseline([request]):
             yield _DoneWork(attempt_count=1, changes=once.changes)
+        # Two attempts that are done and one that has aborted take three answers.
         may_count_twice = len(trial.answers) > 2 and not self.request.is_idempotent
         if may_count_twice and (twice := self.baseline([request, request], "twice")):
             yield _DoneWork(attempt_count=2, changes=twice.changes)

@@ -59,6 +59,7 @@ def difference_from(closest: EndingDiff, analysis: TrialAnalysis) -> TrialAnomal
     behind. Otherwise the trial has simply done too much or too little.
     """
     is_too_much = _is_too_much(closest.wrong, analysis)
+    # If work is missing and nothing has aborted, that is TOO_LITTLE, even if a row is also left "trying".
     if is_too_much or closest.abort:
         for row in closest.wrong.surplus:
             if paths := analysis.unfinished_paths(row):  # Decided by `Statuses.unfinished_paths`.
@@ -225,6 +226,8 @@ def refusal_implies_no_work(analysis: TrialAnalysis) -> TrialAnomaly | None:
         return None
 
     refusals = [answer.is_refusal for answer in trial.answers]
+    # Both requests of a race have taken effect, so one unusual refusal is wrong. But the attempts of a retried request
+    # may share their work, so that is denied only if all were refused.
     if trial.race:
         serial_answers = analysis.serial_answers(HELD) + analysis.serial_answers(OTHER)
         is_refused = any(refusals) and not any(answer.is_refusal for answer in serial_answers)

@@ -39,7 +39,19 @@ class Grade(Enum):
 
 
 class Leftovers:
-    """The `rows` that a trial has beyond the work of its successful attempts."""
+    """The `rows` that a trial has beyond the work of its successful attempts.
+
+    We first sort them. Say that a success writes a "confirmed" order and a ledger entry of 30:
+
+        leftover                        is among
+        an order that is "cancelled"    `possible_records`, and `abort_records`
+        an order with `cancelled_at`    `possible_records` only
+        an entry of 30                  the *work*, which is all other leftovers (`_work_like`)
+        an entry of -30                 the work, and `_irregular`, because no success writes it
+
+    The rules compare these with the rows of that success (`_regular_like`), which are no leftovers. The `stage` of such
+    a row numbers the commit that first wrote it, and is 0 if that is unknown.
+    """
 
     def __init__(self, rows: Sequence[Change], statuses: Statuses) -> None:
         self.rows = rows
@@ -113,8 +125,9 @@ class Leftovers:
         # A sum of zero is not enough, because the two halves of a completed transfer cancel out too.
         reversals = self._irregular_like(row)
         if len(entries) == 2 * len(reversals):
-            return Grade.RIGHT
-        if len(entries) / 2 < sum(bool(self._reversed_amounts(each)) for each in entries) < len(entries):
+            return Grade.RIGHT  # There is one reversal for each regular entry.
+        given_back = [each for each in entries if self._reversed_amounts(each)]
+        if len(entries) / 2 < len(given_back) < len(entries):
             return Grade.WRONG  # More was given back than was taken, in double entries that cancel out.
         return Grade.DOUBTFUL if reversals or self.abort_records else Grade.WRONG
 
@@ -320,7 +333,9 @@ class Leftovers:
             return texts
         times = [path for path in aborted_paths if isinstance(new_value(row, path), Moment)]
         replaced = [path for path in aborted_paths if self._statuses.usual_intermediates(row, path) - {None}]
-        return texts + (times + replaced or aborted_paths)
+        if times or replaced:
+            return texts + times + replaced
+        return texts + aborted_paths
 
     def _describe_text(self, row: Change, path: str, text: str, *, means_aborted: bool) -> list[str]:
         """Return the text if it can tell two endings apart. A digest is never named, since each run has another."""

@@ -143,8 +143,8 @@ def answers_unique(analysis: TrialAnalysis) -> TrialAnomaly | None:
         return None
     runs = analysis.runs_held_first + analysis.reference.runs_of([analysis.request.name])
     answers = [answer for run in runs for answer in run.answers]
-    digests = {answer.digest for answer in answers if (answer.status, answer.shape) == (held.status, held.shape)}
-    are_always_different = len(digests) == len(answers)
+    have_same_form = all((answer.status, answer.shape) == (held.status, held.shape) for answer in answers)
+    are_always_different = have_same_form and len({answer.digest for answer in answers}) == len(answers)
     return TrialAnomaly(SAME_ANSWER, subjects=[ANSWERS]) if are_always_different else None
 
 
@@ -168,6 +168,7 @@ def answers_serializable(analysis: TrialAnalysis) -> TrialAnomaly | None:
         if answer.status == "202" and is_work_done:  # "Accepted" promises the work, and no more.
             continue
         has_success_status = not (answer.is_error or answer.is_refusal)
+        # Despite such a status, an answer counts as failed if it is unlike the successes in the reference runs.
         is_unfamiliar = analysis.has_failed[position]
         if has_success_status and is_unfamiliar and not analysis.has_lost_lock(position):
             return TrialAnomaly(OTHER_ANSWER, subjects=[ANSWERS])

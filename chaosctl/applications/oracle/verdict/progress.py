@@ -14,7 +14,11 @@ from chaosctl.applications.records.warm_up import KnownRequest, WarmUp
 
 
 class PlanProgress:
-    """The plan of a search beside its recorded trials. A failover's follow-up is a second record with the same name."""
+    """The plan of a search beside its recorded trials.
+
+    A failover's follow-up is a second record with the same name, and replaces the failover in `_last_by_name`. So a
+    failover whose follow-up was not injected counts as tried, but does not cover what the plan wanted of it.
+    """
 
     def __init__(self, search: Search, trials: list[Trial]) -> None:
         self._search = search
@@ -112,9 +116,10 @@ class PlanProgress:
             # A race also counts as covered if the program made the second request wait, and so prevents that race.
             if not trial.not_injected_reason or trial.injection.is_serialized:
                 covered.add(entry.covers)
+        reported = set()
         for entry, trial in required:
-            if entry.covers not in covered:
-                covered.add(entry.covers)  # One sentence is enough for all its trials.
+            if entry.covers not in covered and entry.covers not in reported:
+                reported.add(entry.covers)  # One sentence is enough for all its trials.
                 yield f"A trial did not happen: {entry.name}. The reason: {trial.not_injected_reason}."
 
     def gaps_of_read_errors(self) -> Iterator[str]:

@@ -37,10 +37,10 @@ MAX_UNSENT = 3
 class _Relevance(IntEnum):
     """How much a message deserves one of the places in a finding. The most relevant sort first."""
 
-    HIGHEST = 0
-    HIGH = 1
-    MEDIUM = 2
-    LOW = 3
+    HIGHEST = 0  # The fault has hit it, or it is a read on which a racing write relies.
+    HIGH = 1  # A commit of the first attempt that may explain the outcome, or the rollback of a branch.
+    MEDIUM = 2  # Such a commit in a retry, or a write to the data that ended up wrong.
+    LOW = 3  # Any other call of the first attempt that may change data.
 
 
 def with_places(finding: Finding, recording: Recording, recordings: Sequence[Recording]) -> Finding:
@@ -52,6 +52,7 @@ def with_places(finding: Finding, recording: Recording, recordings: Sequence[Rec
     hops = [step for step in trial_flow(recording, finding.trial, finding.subjects).steps if isinstance(step, Hop)]
     calls = [hop for hop in hops if not hop.is_answer and hop.sender != CLIENT]
     is_log_complete = len(hops) == len(set(trial.observation.messages))  # The log of a killed run may end early.
+    # With nothing `expected`, we number no commit and call nothing "never sent", which an incomplete log cannot prove.
     expected = _expected_messages(trial, recording) if calls and is_log_complete else []
     if expected and trial.fault.is_crash:
         calls = _without_startup(calls, expected)

@@ -97,7 +97,11 @@ def is_scripted(recording: Recording) -> bool:
 
 
 def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
-    """Return the faults to blame and the evidence to draw."""
+    """Return the faults to blame and the evidence to draw.
+
+    Suppose that a write at 1 s is lost in a crash from 2 s to 3 s, and a final read shows that at 9 s. Only evidence
+    within the run chooses the faults, so the span is the crash plus MARGIN_NS. The write and the read are still drawn.
+    """
     phases = Phases.of(recording)
     calls = _cited_calls(recording, check)
     times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
@@ -118,19 +122,21 @@ def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
         start_ns = min((fault.start_ns for fault in faults if fault.start_ns > 0), default=0)
         if is_seen_at_the_end:
             end_ns = max(last_ns, *(fault.end_ns + MARGIN_NS for fault in faults))
+    return ExcerptScope(start_ns, end_ns, faults, _shown_evidence(check, calls, last_ns=max(times_ns, default=0)))
 
+
+def _shown_evidence(check: CheckResult, calls: list[Call], last_ns: int) -> ShownEvidence:
     events: set[str] = set()
     messages: set[int] = set()
     for piece in check.evidence[:MAX_PIECES]:
         events.update(piece.events[:MAX_CITED_PER_PIECE])
         messages.update(piece.messages[:MAX_CITED_PER_PIECE])
-    evidence = ShownEvidence(
+    return ShownEvidence(
         calls=calls_by_index(calls),
         event_ids=frozenset(events),
         message_ids=frozenset(messages),
-        last_ns=max(times_ns, default=0),
+        last_ns=last_ns,
     )
-    return ExcerptScope(start_ns, end_ns, faults, evidence)
 
 
 def _faults_to_blame(

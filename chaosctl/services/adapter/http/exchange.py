@@ -86,7 +86,7 @@ class Exchange(msgspec.Struct, frozen=True):
         matchers = self.request.matchers
         if self.matches(matchers.indeterminate) or self.matches(matchers.refused):
             return False
-        for path in self.request.same:
+        for path in self.request.same:  # The body must have one and the same value at all these paths.
             value = value_at(self.document, path)
             if value is ABSENT or value != value_at(self.document, self.request.same[0]):
                 return False
@@ -124,12 +124,14 @@ class Exchange(msgspec.Struct, frozen=True):
 
     def raise_unless_accepted(self) -> None:
         """The same for a login or a setup request. It may be a form, which sets its cookie and redirects."""
+        # If `success` names the redirect's status, it decides. Otherwise we judge the redirect as a 200.
         is_form = self.status in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER) and not self._successes()
-        (msgspec.structs.replace(self, status=HTTPStatus.OK) if is_form else self).raise_unless_succeeded()
+        judged = msgspec.structs.replace(self, status=HTTPStatus.OK) if is_form else self
+        judged.raise_unless_succeeded()
 
     def _successes(self) -> list[Alternative]:
         """Return the items of `success` that permit this status. One that names no status permits 2xx."""
-        items = self.request.matchers.success or [Alternative([], [])]
+        items = self.request.matchers.success or [Alternative([], [])]  # The default has no statuses or conditions.
         return [item for item in items if self.status in (item.statuses or SUCCESS_STATUSES)]
 
     def _fits(self, item: Alternative) -> bool:

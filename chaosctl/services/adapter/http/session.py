@@ -57,6 +57,7 @@ class HttpSession:
         self._timeout_s = timeout_s
         self._cookies = Cookies()
         self._client = HttpClient(timeout_s, options.ca_file, options.tls_name, self._cookies)
+        # A scenario keeps its own cookies, so its requests go through a client without ours.
         self._relay_client = HttpClient(timeout_s, options.ca_file, options.tls_name)
 
         self.ready_url = fill_text(options.ready, node_values)
@@ -104,7 +105,8 @@ class HttpSession:
     def send_with_login(self, request: RequestTemplate, values: PlaceholderValues, timeout_s: float) -> Response:
         """Like `send_slow`, but if the service demands a login, send the request again with `logged_in_values`.
 
-        Those have a new token if the first attempt has made us forget the old one.
+        After a 401, those have a new token. A 403 does not show that a token has expired, so we keep ours, and the
+        second attempt helps if `values` had none, as in the setup.
         """
         response = self.send_slow(request, values, timeout_s)
         if self.should_log_in(response):
