@@ -119,7 +119,7 @@ class TimeoutAdvice:
             return False
         if setting.kind == RequestTimeout:
             return setting.value_s < ROUND_TRIPS_PER_OPERATION * round_trips.between_nodes.seconds
-        # Only its default tells how many round trips another timeout covers, so we demand half of that.
+        # Only its default tells how many round trips another timeout covers, so we demand half of that default.
         default_on_this_network_s = round(factor * setting.local_default_s, 9)
         return setting.value_s < default_on_this_network_s / 2
 

@@ -124,13 +124,13 @@ def _margins(measured: MeasuredValue, recording: Recording) -> _Margins:
     too_bad_share = max(too_bad_share, DELAY_COST * sent_late_share)
     too_bad_ns = max(too_bad_ns, DELAY_COST * send_lag_ns)
 
-    # Late messages. They slow every step of the system, which is a factor and not a fixed time.
+    # Late messages. They slow every step of the system, so they make a duration longer by a factor.
     extra_per_message_ns = sum(event.mean_ns for event in events_of(recording, MessagesLate))
     extra_per_operation_ns = MAX_HOPS * extra_per_message_ns
     slowdown = 1 + extra_per_message_ns / FASTEST_LINK_NS
     # If they use up a tenth of the timeout, we allow for a tenth of the operations to time out.
     too_bad_share += extra_per_operation_ns / to_ns(recording.info.timeout)
-    too_good_ns += extra_per_operation_ns  # If the last answer before an outage is late, the outage looks shorter.
+    too_good_ns += extra_per_operation_ns
 
     return _Margins(
         too_good=_Margin(min(1, too_good_share), too_good_ns),

@@ -107,7 +107,7 @@ def _before_transaction(request: RequestMessages, point: UsualMessage) -> UsualM
     """
     earlier = [each for each in request.before(point) if request.program_of(each) == point.source]
     inside = [each for each in earlier if each.exchange == point.exchange]
-    # A point is the first write of its transaction, so one that commits, such as an INSERT without BEGIN, is all of it.
+    # A point that commits, such as an INSERT without BEGIN, has no earlier write or lock in its transaction.
     # The delivery of a job counts as a read.
     if point.commits or any(each.reads or each.is_delivery for each in inside):
         return point

@@ -94,7 +94,7 @@ class Confirmer:
         may_more_come = any(worker.has_machine for worker in self._pool.active(Duty.PLAN))
         for worker in self._pool.active(Duty.REPEAT):
             if trial and worker.is_idle:
-                # Without known causes, the trial shortens none of its waits.
+                # With no `futile_waits`, the trial shortens none of its waits.
                 worker.give(trial, RunTrial(trial.name, repetition_of(trial), futile_waits=set()))
             elif not (trial or worker.trial or may_more_come):
                 worker.dismiss()

@@ -45,7 +45,7 @@ class Leftovers:
 
         leftover                        is among
         an order that is "cancelled"    `possible_records`, and `abort_records`
-        an order with `cancelled_at`    `possible_records` only
+        an order with `cancelled_at`    `possible_records` only, if that time was set later and no status says done
         an entry of 30                  the *work*, which is all other leftovers (`_work_like`)
         an entry of -30                 the work, and `_irregular`, because no success writes it
 

@@ -99,8 +99,8 @@ def is_scripted(recording: Recording) -> bool:
 def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
     """Return the faults to blame and the evidence to draw.
 
-    Suppose that a write at 1 s is lost in a crash from 2 s to 3 s, and a final read shows that at 9 s. Only evidence
-    within the run chooses the faults, so the span is the crash plus MARGIN_NS. The write and the read are still drawn.
+    Suppose that a write at 1 s is lost in a crash from 2 s to 3 s, and a final read shows that at 9 s. Evidence after
+    the load does not extend the span, which is the crash plus MARGIN_NS. The write and the read are still drawn.
     """
     phases = Phases.of(recording)
     calls = _cited_calls(recording, check)
