@@ -116,7 +116,8 @@ def run(
 
         # For each experiment, `finishers` gets a function that runs it, or that waits for it if it runs elsewhere.
         if dask:
-            finishers = stack.enter_context(runs_on_cluster(dask, names, seed, overrides, results))
+            runs = runs_on_cluster(dask, names, seed, overrides, results, has_baseline=baseline)
+            finishers = stack.enter_context(runs)
             baselines = _prepare_baselines(names, overrides, read=baseline, save=save_baseline)
         else:
             plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate)

@@ -60,7 +60,7 @@ def run_one(
 
 @contextmanager
 def runs_on_cluster(
-    address: str, names: Sequence[str], seed: int | None, overrides: list[str], results: Path
+    address: str, names: Sequence[str], seed: int | None, overrides: list[str], results: Path, *, has_baseline: bool
 ) -> Iterator[list[Callable[[], SavedRun]]]:
     """Start experiments on a Dask cluster, and yield for each a function that waits for it. Raises BadInput."""
     from chaosctl.applications.search.cluster import Cluster  # noqa: PLC0415 - slow to import.
@@ -68,7 +68,8 @@ def runs_on_cluster(
 
     def wait(wait_for_folder: Callable[[], Path], file: Path) -> SavedRun:
         folder = wait_for_folder()
-        write_origin(folder, origin_of_run(file, seed=seed, overrides=overrides, simulate=False))
+        origin = origin_of_run(file, seed=seed, overrides=overrides, simulate=False)
+        write_origin(folder, origin.with_option("--baseline") if has_baseline else origin)
         verdict, _metrics = read_results(folder)
         return SavedRun(folder, ExitCode(verdict.exit_code) if verdict else ExitCode.RUN_ERROR, interrupted=False)
 

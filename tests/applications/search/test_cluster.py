@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.analysis.history.files.origin import read_origin
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.process_tree import parent_of
 from tests.applications.search.till import (
@@ -125,3 +126,9 @@ def test_a_worker_says_what_it_lacks_and_gets_no_secret(cluster, monkeypatch):
     assert "differs from the file" in error_of("explore", "/proc/self/cwd/till.toml")
     Path("../till.toml").unlink()
     assert "no such file" in error_of("explore", "/proc/self/cwd/till.toml")
+
+
+def test_a_run_remembers_its_baseline_so_that_no_plain_run_can_replace_it(cluster):
+    command = [*CHAOSCTL, "run", "single/crash", "--baseline", "--dask", cluster.scheduler_address]
+    subprocess.run(command, check=False)
+    assert read_origin(Path("results/single-crash/latest")).options == ("--baseline",)
