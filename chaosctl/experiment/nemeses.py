@@ -57,7 +57,7 @@ MIN_KILL_SPACING_S = 0.1
 """The least time between two kills, because a node must be up before it can be killed again."""
 
 
-class _Window(NamedTuple):
+class _NemesisWindow(NamedTuple):
     """The time of one fault, which recurs in each round."""
 
     start_s: float
@@ -112,7 +112,7 @@ def schedule_faults(faults: list[UntimedFault], slot_s: float, time_limit_s: flo
     for index, (nemesis, fault) in enumerate(faults):
         slots_before = SLOTS_PER_FAULT * index + 1  # Those of the earlier faults, and this fault's own gap.
         start_s = round(first_round_at_s + slots_before * slot_s, 3)
-        window = _Window(start_s, length_s=slot_s, period_s=slots_per_round * slot_s)
+        window = _NemesisWindow(start_s, length_s=slot_s, period_s=slots_per_round * slot_s)
         if nemesis == "kill":
             tables += _timed_crashes(fault, window)
         else:
@@ -143,7 +143,7 @@ def _faults_of(nemesis: str, node_count: int) -> list[TomlTable]:
 # Filling a window.
 
 
-def _timed_fault(fault: TomlTable, window: _Window) -> TomlTable:
+def _timed_fault(fault: TomlTable, window: _NemesisWindow) -> TomlTable:
     """Return the fault with a random length that covers at least its window."""
     return fault | {
         "at": duration_text(window.start_s),
@@ -152,7 +152,7 @@ def _timed_fault(fault: TomlTable, window: _Window) -> TomlTable:
     }
 
 
-def _timed_crashes(fault: TomlTable, window: _Window) -> list[TomlTable]:
+def _timed_crashes(fault: TomlTable, window: _NemesisWindow) -> list[TomlTable]:
     """Fill a window with several quick restarts and one long outage.
 
     Quick restarts expose IDs that are derived from the start time. The outage exposes senders that stop retrying.

@@ -48,7 +48,7 @@ PHRASE_BY_SHAPE = {
 """What a partition of each of these shapes does. `{}` is the node at its centre."""
 
 
-class _Layout(NamedTuple):
+class _ResolvedPartition(NamedTuple):
     """A partition, resolved to nodes."""
 
     cuts: list[Cut]
@@ -214,27 +214,27 @@ class Partition(Fault):
     def remark(self, hit: Hit, label: str) -> str:
         return "blocked"
 
-    def _lay_out(self, control: Control) -> _Layout:
+    def _lay_out(self, control: Control) -> _ResolvedPartition:
         if self.groups is not None:
             groups = resolve_groups(self.groups, control)
-            return _Layout(cuts_between(groups), sides=_disjoint_sides(groups, control))
+            return _ResolvedPartition(cuts_between(groups), sides=_disjoint_sides(groups, control))
         if self.shape == "one-way":
             return self._lay_out_one_way(control)
         if self.shape == "link":
             return self._lay_out_link(control)
         if self.shape == "ring":
-            return _Layout(ring_cuts(_shuffled(list(control.nodes), control)))
+            return _ResolvedPartition(ring_cuts(_shuffled(list(control.nodes), control)))
         return self._lay_out_around_target(control)
 
-    def _lay_out_one_way(self, control: Control) -> _Layout:
+    def _lay_out_one_way(self, control: Control) -> _ResolvedPartition:
         """Block one direction. A missing `from` or `to` means all other nodes."""
         senders, receivers = self._resolve_ends(control, default="rest")
-        return _Layout(one_way_cuts(senders, receivers), targets=sort_nodes(senders, control))
+        return _ResolvedPartition(one_way_cuts(senders, receivers), targets=sort_nodes(senders, control))
 
-    def _lay_out_link(self, control: Control) -> _Layout:
+    def _lay_out_link(self, control: Control) -> _ResolvedPartition:
         left, right = self._resolve_ends(control, default="random")
         cuts = dict.fromkeys(one_way_cuts(left, right) + one_way_cuts(right, left))
-        return _Layout(list(cuts), targets=sort_nodes(left + right, control), ends=(left, right))
+        return _ResolvedPartition(list(cuts), targets=sort_nodes(left + right, control), ends=(left, right))
 
     def _resolve_ends(self, control: Control, default: str) -> tuple[list[str], list[str]]:
         """Return the nodes and the client regions of `from` and of `to`.
@@ -251,24 +251,24 @@ class Partition(Fault):
             sort_nodes(receivers, control) + _client_regions_at(dest, source, control),
         )
 
-    def _lay_out_around_target(self, control: Control) -> _Layout:
+    def _lay_out_around_target(self, control: Control) -> _ResolvedPartition:
         """Build one of the shapes that have a target. The other nodes take their places in random order."""
         targets = resolve_target("random" if self.target is None else self.target, control)
         regions = named_regions(self.target, control) if self.shape == "isolate" else []
         if not targets and not regions:
-            return _Layout(cuts=[])
+            return _ResolvedPartition(cuts=[])
         others = _shuffled([node for node in control.nodes if node not in targets], control)
 
         if self.shape == "isolate":
             in_regions = resolve_target(regions, control)
             single_nodes = [node for node in targets if node not in in_regions]
             groups = resolve_groups([[name] for name in (*regions, *single_nodes)], control)
-            return _Layout(cuts_between(groups), targets, sides=_disjoint_sides(groups, control))
+            return _ResolvedPartition(cuts_between(groups), targets, sides=_disjoint_sides(groups, control))
         if self.shape == "chain":
-            return _Layout(chain_cuts([*targets, *others]), targets)
+            return _ResolvedPartition(chain_cuts([*targets, *others]), targets)
         centre, *outer_nodes = targets + others
         cuts_around = bridge_cuts if self.shape == "bridge" else star_cuts
-        return _Layout(cuts_around(centre, outer_nodes), [centre])
+        return _ResolvedPartition(cuts_around(centre, outer_nodes), [centre])
 
 
 def _client_regions_at(end: Target, other_end: Target, control: Control) -> list[str]:
@@ -378,7 +378,7 @@ def chain_cuts(nodes: Sequence[str]) -> list[Cut]:
 # From blocked links to the effect on messages.
 
 
-def _blocking_effect(layout: _Layout, control: Control) -> Effect:
+def _blocking_effect(layout: _ResolvedPartition, control: Control) -> Effect:
     """Return the effect that blocks the links of a partition.
 
     The cuts do not name clients. So a client counts as its *home*: a node, or a region without a serving node.
@@ -406,7 +406,7 @@ def _disjoint_sides(groups: list[list[str]], control: Control) -> list[list[str]
     return sides if are_disjoint and len(sides) > 1 else []
 
 
-def _cut_off_from_maelstrom_services(layout: _Layout) -> frozenset[str]:
+def _cut_off_from_maelstrom_services(layout: _ResolvedPartition) -> frozenset[str]:
     """Return the nodes whose requests to Maelstrom's services, such as the store `lin-kv`, are lost.
 
     The services are on the side of the largest group, so these are the nodes of all other groups. If the fault names a

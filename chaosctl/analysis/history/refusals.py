@@ -81,7 +81,7 @@ def _lasting_series(calls: list[Call], phases: Phases) -> list[Call]:
     return series if count_after_faults >= max(MIN_REFUSALS, CHANCE_FACTOR * longest_ended) else []
 
 
-class _Reading(NamedTuple):
+class _BalanceReading(NamedTuple):
     """An answer that showed a balance, between two rows of the history."""
 
     invoked_index: int
@@ -94,7 +94,7 @@ class _Accounts:
 
     def __init__(self, recording: Recording, debits: list[Call]) -> None:
         self._limit = recording.info.int_option("limit") or inf
-        self._readings: defaultdict[str, list[_Reading]] = defaultdict(list)
+        self._readings: defaultdict[str, list[_BalanceReading]] = defaultdict(list)
         for account, reading in _readings_of(recording):
             self._readings[account].append(reading)
         for readings in self._readings.values():
@@ -146,12 +146,12 @@ def _item_account(item: int) -> str:
     return f"item {item}"
 
 
-def _readings_of(recording: Recording) -> Iterator[tuple[str, _Reading]]:
+def _readings_of(recording: Recording) -> Iterator[tuple[str, _BalanceReading]]:
     """Yield each balance that the options declare for the start, or that an answer showed."""
     opening = recording.info.int_option("opening")
     declared = opening_balances(recording) if opening is None else {ONLY_ACCOUNT: opening}
     for account, balance in declared.items():
-        yield account, _Reading(BEFORE_FIRST_ROW, BEFORE_FIRST_ROW, balance)
+        yield account, _BalanceReading(BEFORE_FIRST_ROW, BEFORE_FIRST_ROW, balance)
 
     for call in calls_of(recording):
         match call.invoked.f, call.result:
@@ -166,4 +166,4 @@ def _readings_of(recording: Recording) -> Iterator[tuple[str, _Reading]]:
             case _:
                 continue
         for account, balance in balances.items():
-            yield account, _Reading(call.invoked.index, call.last.index, balance)
+            yield account, _BalanceReading(call.invoked.index, call.last.index, balance)

@@ -41,12 +41,12 @@ def losses_of(recording: Recording) -> list[Miss]:
     if visibility.is_guess or not visibility.lost:
         return []
     kept = kept_somewhere(visibility.lost, visibility.reads)
-    answers_by_key: defaultdict[str, list[_Answer]] = defaultdict(list)
+    answers_by_key: defaultdict[str, list[_IndexedRead]] = defaultdict(list)
     phases = Phases.of(recording)
     for read in visibility.reads:
         is_in_partition = phases.side_of(read.call.node, read.call.invoked.time) is not None
         answers_by_key[read.key].append(
-            _Answer(read.call, hashable_set(read.values), set(read.missed), is_in_partition)
+            _IndexedRead(read.call, hashable_set(read.values), set(read.missed), is_in_partition)
         )
 
     losses = []
@@ -136,7 +136,7 @@ def step_of(recording: Recording, fault: FaultPeriod) -> tuple[FaultPeriod, ...]
     return next((step.faults for step in recorded_steps(recording) if fault in step.faults), ())
 
 
-class _Answer(NamedTuple):
+class _IndexedRead(NamedTuple):
     """A `Read` with sets, because each lost write is looked up in each read."""
 
     call: Call
@@ -150,14 +150,14 @@ class _Streak(NamedTuple):
 
     since_ns: int
     """The last time before them at which the write, or a newer one, was there."""
-    misses: list[_Answer]
+    misses: list[_IndexedRead]
 
     @property
     def nodes(self) -> set[str]:
         return {miss.call.node for miss in self.misses}
 
 
-def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
+def _date_loss(write: Write, answers: list[_IndexedRead]) -> tuple[int, Call] | None:
     """Return when a lost write was last there, and the read that shows that it is gone. None if no read missed it.
 
     A streak of reads that miss the write shows a loss if it includes every node, or if it is the last such streak.
@@ -176,11 +176,11 @@ def _date_loss(write: Write, answers: list[_Answer]) -> tuple[int, Call] | None:
     return streak.since_ns, _first_proof(streak.misses, holders, readers) or answers[-1].call
 
 
-def _follow_write(write: Write, answers: list[_Answer]) -> tuple[list[_Streak], set[str]]:
+def _follow_write(write: Write, answers: list[_IndexedRead]) -> tuple[list[_Streak], set[str]]:
     """Return the streaks since a read last returned the write, and the nodes that have acknowledged or returned it."""
     holders = {write.call.node}
     last_not_missed_ns = write.call.ended_ns
-    misses_since: dict[int, list[_Answer]] = {}
+    misses_since: dict[int, list[_IndexedRead]] = {}
     for answer in answers:
         if write in answer.missed:
             misses_since.setdefault(last_not_missed_ns, []).append(answer)
@@ -192,7 +192,7 @@ def _follow_write(write: Write, answers: list[_Answer]) -> tuple[list[_Streak], 
     return [_Streak(since_ns, misses) for since_ns, misses in misses_since.items()], holders
 
 
-def _first_proof(misses: list[_Answer], holders: set[str], readers: set[str]) -> Call | None:
+def _first_proof(misses: list[_IndexedRead], holders: set[str], readers: set[str]) -> Call | None:
     """Return the first of these reads that proves a loss, because it cannot be merely stale.
 
     `readers` are all nodes that were read, and `holders` are the nodes that once acknowledged or returned the write.

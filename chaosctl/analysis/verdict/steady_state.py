@@ -49,7 +49,7 @@ MIN_SUCCESS_SHARE = 0.9
 """At least this share of the operations in the window must have succeeded."""
 
 
-class _Window(NamedTuple):
+class _SteadyWindow(NamedTuple):
     """The time before the first fault in which the system must be steady."""
 
     start_ns: int
@@ -85,7 +85,7 @@ def why_not_steady(recording: Recording) -> list[str]:
     return problems
 
 
-def _overload_in(recording: Recording, window: _Window) -> str:
+def _overload_in(recording: Recording, window: _SteadyWindow) -> str:
     """Return a reason with advice if a queue had built up before the first fault, or ""."""
     if any(each.start_ns < window.fault_ns and window.start_ns < each.end_ns for each in overloads_of(recording)):
         return f"{describe_overloads(recording)} That began before the first fault. {capacity_advice(recording)}"
@@ -99,14 +99,14 @@ def _startup_end_ns(recording: Recording) -> int:
     return min((row.time for row in recording.operations if row.type == "ok"), default=0)
 
 
-def _window_before(recording: Recording, fault_ns: int) -> _Window:
+def _window_before(recording: Recording, fault_ns: int) -> _SteadyWindow:
     earliest_start_ns = min(_startup_end_ns(recording), fault_ns - 1)  # The window has at least 1 ns.
     start_ns = max(fault_ns - STEADY_WINDOW_NS, earliest_start_ns)
 
     invoked = [call for call in calls_of(recording) if call.invoked.time < fault_ns]
     finished = [call for call in invoked if call.completed and call.ended_ns < fault_ns]
     calls = [call for call in _without_healthy_refusals(finished) if call.ended_ns >= start_ns]
-    return _Window(start_ns, fault_ns, without_lock_conflicts(recording, calls))
+    return _SteadyWindow(start_ns, fault_ns, without_lock_conflicts(recording, calls))
 
 
 def _may_hit_startup(recording: Recording, fault: FaultRow) -> bool:
@@ -118,7 +118,7 @@ def _may_hit_startup(recording: Recording, fault: FaultRow) -> bool:
     return fault.time <= IMMEDIATE_FAULT_NS or was_armed
 
 
-def _problems_in_window(recording: Recording, window: _Window) -> Iterator[str]:
+def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator[str]:
     """Yield a reason if operations hung, if too many failed, and if no node led."""
     start_ns, fault_ns, calls = window
     when = f"in the {STEADY_WINDOW_NS // NS_PER_MS} ms before the first fault {at_time(fault_ns)}"

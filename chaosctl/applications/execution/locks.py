@@ -37,7 +37,7 @@ MAX_LOCK_KEYS = 3
 """A transaction that writes more keys or tables than this is taken for the bookkeeping of a queue, and not a lock."""
 
 
-class _Write(NamedTuple):
+class _FirstWrite(NamedTuple):
     """The first write of a transaction, and the keys and tables that may be locks around it."""
 
     message: UsualMessage
@@ -47,7 +47,7 @@ class _Write(NamedTuple):
     """Whether the program has read data or called another service since its previous write."""
 
 
-class _Reading(NamedTuple):
+class _CommittedSoFar(NamedTuple):
     """What a request has committed so far. All times are in seconds since 1970."""
 
     changes: list[Change]
@@ -62,8 +62,8 @@ class _Reading(NamedTuple):
 class _ObservedWrite(NamedTuple):
     """A write, with the reading from just before it reached its server."""
 
-    write: _Write
-    reading: _Reading
+    write: _FirstWrite
+    reading: _CommittedSoFar
 
 
 async def find_lock(
@@ -118,14 +118,14 @@ def _queues(request: KnownRequest, warm_up: WarmUp) -> set[str]:
     return queues
 
 
-def _enclosed_writes(messages: list[UsualMessage], queues: set[str]) -> Iterator[_Write]:
+def _enclosed_writes(messages: list[UsualMessage], queues: set[str]) -> Iterator[_FirstWrite]:
     """Yield each write that a program makes between two writes to the same key or table, which may be a lock."""
     calls = [each for each in messages if not (each.is_answer or each.is_delivery)]
     for program in dict.fromkeys(each.source for each in calls):
         yield from _enclosed_writes_of([each for each in calls if each.source == program], queues)
 
 
-def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator[_Write]:
+def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator[_FirstWrite]:
     """Yield the enclosed writes among the calls of one program.
 
     In the example at the top, `lock:*` is `committed` after the SET. The DEL writes it again, so it is `around` the
@@ -144,14 +144,16 @@ def _enclosed_writes_of(calls: list[UsualMessage], queues: set[str]) -> Iterator
         is_lock_itself = not call.is_sql and set(call.writes) == around
         is_first_of_transaction = not written[call.exchange]
         if around and is_first_of_transaction and not is_lock_itself:
-            yield _Write(call, around, has_read)
+            yield _FirstWrite(call, around, has_read)
         has_read = False
         written[call.exchange].update(call.writes)
         if call.commits and len(written[call.exchange]) <= MAX_LOCK_KEYS:
             committed |= written[call.exchange] - queues
 
 
-async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -> tuple[list[_ObservedWrite], _Reading]:
+async def _observe(
+    writes: list[_FirstWrite], step: ScenarioStep, harness: Harness
+) -> tuple[list[_ObservedWrite], _CommittedSoFar]:
     """Send the request once, and pause each of the `writes` to read the data just before it.
 
     Returns the writes that came, in their given order, and a last reading from after the request.
@@ -160,7 +162,7 @@ async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -
     # We recognize a write as the nth message with its label on its link.
     messages = [write.message for write in writes]
     places = [(each.source, each.dest, each.label, each.nth) for each in messages]
-    readings: dict[int, _Reading] = {}
+    readings: dict[int, _CommittedSoFar] = {}
     written_s: dict[str, float] = {}
     counts: Counter[object] = Counter()
     reading_lock = trio.Lock()
@@ -168,7 +170,7 @@ async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -
     async def read(message: LabelledMessage, position: int, written_before_s: dict[str, float]) -> None:
         with client.pausing(message):
             async with reading_lock:
-                readings[position] = _Reading(
+                readings[position] = _CommittedSoFar(
                     await watcher.read(), watcher.new_times_s(), time.time(), written_before_s
                 )
 
@@ -186,10 +188,10 @@ async def _observe(writes: list[_Write], step: ScenarioStep, harness: Harness) -
         with client.watching(pause_if_wanted):
             run = await harness.send_and_observe(SerialOrder([step]), iterations.requests)
     observed = [_ObservedWrite(writes[position], readings[position]) for position in sorted(readings)]
-    return observed, _Reading(run.changes, watcher.new_times_s(), time.time(), written_s)
+    return observed, _CommittedSoFar(run.changes, watcher.new_times_s(), time.time(), written_s)
 
 
-def _lock_among(names: set[str], during: _Reading, end: _Reading) -> KnownLock | None:
+def _lock_among(names: set[str], during: _CommittedSoFar, end: _CommittedSoFar) -> KnownLock | None:
     """Return the key or table among `names` that behaves like a lock, or None.
 
     A lock has a time `during` the request, and is released at its `end`. Of several such names, the latest time wins.
@@ -214,7 +216,7 @@ def _lock_among(names: set[str], during: _Reading, end: _Reading) -> KnownLock |
     return None
 
 
-def _is_expiry_over(expiry_s: float, final_expiry_s: float, end: _Reading) -> bool:
+def _is_expiry_over(expiry_s: float, final_expiry_s: float, end: _CommittedSoFar) -> bool:
     """Return whether the expiry that is left at the end of the request is no longer that of a lock."""
     has_expired = final_expiry_s <= end.at_s
     # An idempotency key is a lock at first, and then keeps the result for much longer.
@@ -222,7 +224,7 @@ def _is_expiry_over(expiry_s: float, final_expiry_s: float, end: _Reading) -> bo
     return has_expired or keeps_result
 
 
-def _is_holder_cleared(table: str, during: _Reading, end: _Reading, *, has_expiry: bool) -> bool:
+def _is_holder_cleared(table: str, during: _CommittedSoFar, end: _CommittedSoFar, *, has_expiry: bool) -> bool:
     """Return whether the request has filled a cell, such as the name of the holder, and has emptied it again."""
     cleared = _filled_cells(table, during) - _filled_cells(table, end)
     # A time in the past is weak evidence, because any row may have the time of its last change. An amount that was
@@ -232,7 +234,7 @@ def _is_holder_cleared(table: str, during: _Reading, end: _Reading, *, has_expir
     return bool(cleared)
 
 
-def _filled_cells(table: str, reading: _Reading) -> set[str]:
+def _filled_cells(table: str, reading: _CommittedSoFar) -> set[str]:
     """Return the paths in a table that were empty, and now have a value."""
     paths: set[str] = set()
     for row in reading.changes:
@@ -241,7 +243,7 @@ def _filled_cells(table: str, reading: _Reading) -> set[str]:
     return paths
 
 
-def _reserved_amounts(table: str, during: _Reading, end: _Reading) -> set[str]:
+def _reserved_amounts(table: str, during: _CommittedSoFar, end: _CommittedSoFar) -> set[str]:
     """Return the paths of the numbers that have risen from 0, such as money that is frozen during a payment.
 
     Such an amount may be set and cleared like a lock, but it keeps no other request out. A rise to exactly 1 could be a

@@ -1,25 +1,30 @@
 """Chooses the trials of a search, and their order. The plan is a pure function of the warm-up.
 
-The faults test *programs*, the services that run the user's code, and not databases or brokers. One request may cause
-200 messages, but inside a transaction a reset anywhere has the same effect. So only some matter:
+The faults test *programs*, the services that run the user's code. They do not test databases, brokers, or *stubs*,
+which stand in for outside APIs such as a bank.
+
+One request may cause 200 messages, but inside a transaction a reset anywhere has the same effect. So only some matter:
 
     api -> db: COMMIT               a *commit*: it asks for a lasting change, as an ack or a call to a stub does
     db -> api: answer to COMMIT     its answer
     broker -> worker: a job         a *delivery*: it hands work to a program
 
-    for each request    reset       at commits, their answers and deliveries, and at the first and last other message
-                        crash       of a program, between each two of its commits and deliveries
-                        status      503 for each kind of call to a stub
-                        delay       of a commit, so that a worker can act before it
-                        race        held before a write or lock that may rely on an earlier read
-    each kind of call   hold        until its caller gives up, its lock expires, or a later row is polled (`holds.py`)
-    for replicas        failover    the active one is paused at each step of its work in the background. Once, it is
-                                    isolated and crashed. All three happen to a standby too. A leader is paused
-                                    again at each step, until its successor has served a second request.
-    once                for each link a reset and a burst of them, for each service a crash, and for each stub an answer
-                        that never comes. Where a worker waits for jobs, a half-open connection and an outage.
+For each request, we reset the connection at each of these messages, and at the first and the last of the others. We
+crash a program between each two of its commits and deliveries, and answer each kind of call to a stub with 503. We
+delay a commit, so that a worker can act before it. And we *race* the request: we hold it before a write or lock that
+may rely on an earlier read, and send a second request meanwhile.
 
-A search may be cut short. So the requests take turns, and so do the kinds of trials, each with its likeliest first.
+The other trials are not repeated for every request:
+
+- A *long hold* keeps a message back until some event, such as its caller's timeout. Each kind of call gets one
+  (`holds.py`).
+- A *failover* pauses, isolates or crashes one replica of a program, so that another must take over (`failovers.py`).
+- Each link and each service gets a few faults that test recovery, such as a burst of resets or an outage.
+
+A search may be cut short, so its first trials should be varied. The requests therefore take turns, and so do the kinds
+of trials. With the requests "buy" and "pay", and only three kinds, the order would be:
+
+    reset in buy, race of buy, crash in buy,    reset in pay, race of pay, crash in pay,    second reset in buy, ...
 """
 
 from collections import defaultdict
@@ -40,7 +45,7 @@ from chaosctl.applications.plan.faults import (
     link_reset,
     reset,
 )
-from chaosctl.applications.plan.holds import LongHold, LongRace, long_holds
+from chaosctl.applications.plan.holds import LongRace, long_holds
 from chaosctl.applications.plan.races import RACES_WITH_ITSELF, race_at, races_with, races_with_itself
 from chaosctl.applications.plan.requests import MessagePlaces, RequestMessages, in_turns
 from chaosctl.applications.records.exploration import PlannedTrial
@@ -56,11 +61,18 @@ def default_plan(warm_up: WarmUp, selected: Sequence[KnownRequest]) -> list[Plan
     if not requests:
         return []
     by_request, unlikely_races = _trials_by_request(requests)
-    plan = [*failover_trials(warm_up, requests), *_with_long_holds(warm_up, requests, in_turns(by_request))]
+    failovers = list(failover_trials(warm_up, requests))
+    holds = _long_hold_trials(warm_up, requests)
+    request_trials = _without_needless_delays(in_turns(by_request), holds)
+    plan = failovers + holds + request_trials
     link_faults = list(_once_per_link(warm_up, requests, plan))
     service_faults = list(_once_per_service(warm_up, requests, plan))
-    ordered = _kinds_in_turns(plan + link_faults + service_faults) + unlikely_races
-    return sorted(ordered, key=lambda trial: trial.is_long)
+
+    # Within each kind, the trials keep their order, so the requests still take turns there.
+    trials = _kinds_in_turns(plan + link_faults + service_faults)
+    outages = [trial for trial in trials if trial.is_long]  # Only an outage has this mark, and no long hold.
+    others = [trial for trial in trials if not trial.is_long]
+    return others + unlikely_races + outages
 
 
 def thorough_additions(
@@ -129,25 +141,27 @@ def _trials_by_request(requests: list[RequestMessages]) -> tuple[list[list[Plann
     return by_request, unlikely_races
 
 
-def _with_long_holds(warm_up: WarmUp, requests: list[RequestMessages], plan: list[PlannedTrial]) -> list[PlannedTrial]:
-    """Return the plan with the holds that have `until`.
+def _long_hold_trials(warm_up: WarmUp, requests: list[RequestMessages]) -> list[PlannedTrial]:
+    """Return a trial for each long hold. Some are races, which send a second request during the hold."""
+    trials = []
+    for hold in long_holds(warm_up, [request.known for request in requests]):
+        request = RequestMessages(warm_up, hold.request)
+        if isinstance(hold, LongRace):
+            trials.append(race_at(request, hold.message, hold.against, hold.until))
+        else:
+            trials.append(hold_until(request, hold.message, hold.until))
+    return trials
 
-    A plain hold makes a fixed delay of the same message needless, so we drop that delay. A hold with a race may end up
-    not injected, so there the delay stays.
+
+def _without_needless_delays(trials: list[PlannedTrial], holds: list[PlannedTrial]) -> list[PlannedTrial]:
+    """Return the trials without the delays of messages that one of these long holds keeps back anyway.
+
+    A long hold that is a race may end up not injected, so it replaces no delay.
     """
-    chosen = long_holds(warm_up, [request.known for request in requests])
-    holds = [_trial_for(warm_up, hold) for hold in chosen]
-    places = [(each.fault.request, each.fault.when) for each in holds if isinstance(each.fault, HoldTrial)]
-    delays = [each for each in plan if isinstance(each.fault, DelayTrial)]
-    weaker = [each for each in delays if (each.fault.request, each.fault.trigger) in places]
-    return holds + [trial for trial in plan if trial not in weaker]
-
-
-def _trial_for(warm_up: WarmUp, hold: LongHold | LongRace) -> PlannedTrial:
-    request = RequestMessages(warm_up, hold.request)
-    if isinstance(hold, LongRace):
-        return race_at(request, hold.message, hold.against, hold.until)
-    return hold_until(request, hold.message, hold.until)
+    held_messages = [(each.fault.request, each.fault.when) for each in holds if isinstance(each.fault, HoldTrial)]
+    delays = [each for each in trials if isinstance(each.fault, DelayTrial)]
+    needless = [each for each in delays if (each.fault.request, each.fault.trigger) in held_messages]
+    return [trial for trial in trials if trial not in needless]
 
 
 def _once_per_link(
@@ -223,6 +237,16 @@ class _Kind(NamedTuple):
     is_reset: bool
     is_race: bool
     has_other_request: bool
+    """Whether it is a race with a neighbour, as opposed to a race of a request with itself."""
+
+    def place_in_turn(self) -> int:
+        if self.is_reset:
+            return 0
+        if self.has_other_request:
+            return 1
+        if self.is_race:
+            return 2
+        return 3
 
 
 def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
@@ -235,5 +259,5 @@ def _kinds_in_turns(trials: list[PlannedTrial]) -> list[PlannedTrial]:
         is_race = isinstance(trial.fault, RaceTrial)
         has_other_request = is_race and trial.fault.race == "together"
         by_kind[_Kind(trial.fault.injected().kind, trial.fault.is_reset, is_race, has_other_request)].append(trial)
-    kinds = sorted(by_kind, key=lambda kind: (not kind.is_reset, not kind.has_other_request, not kind.is_race))
+    kinds = sorted(by_kind, key=_Kind.place_in_turn)
     return in_turns(by_kind[kind] for kind in kinds)

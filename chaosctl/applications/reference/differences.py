@@ -127,7 +127,7 @@ def _lost_and_gained(paths: Collection[str], old: Leaves, new: Leaves) -> Iterat
             yield path, (" ".join(lost.elements()), " ".join(gained.elements()))
 
 
-class _Entry(NamedTuple):
+class _JsonEntry(NamedTuple):
     """An item of an array, or a member of a JSON object whose key is data. Its text and its request IDs identify it."""
 
     text: str
@@ -160,7 +160,7 @@ def _changed_entries(flattener: Flattener, old: Row, new: Row) -> Iterator[tuple
             yield f"{column}{ENTRIES}", (None, " ".join(sorted(checksums)))
 
 
-def _entries(flattener: Flattener, value: object, depth: int) -> Iterator[_Entry]:
+def _entries(flattener: Flattener, value: object, depth: int) -> Iterator[_JsonEntry]:
     """Yield each item of an array, and each member of an object whose key is data and not the name of a field."""
     value = parsed(value)
     if isinstance(value, list):
@@ -174,15 +174,15 @@ def _entries(flattener: Flattener, value: object, depth: int) -> Iterator[_Entry
                 yield _entry(flattener, key, inner, depth + 1)
 
 
-def _entry(flattener: Flattener, key: str | None, value: object, depth: int) -> _Entry:
+def _entry(flattener: Flattener, key: str | None, value: object, depth: int) -> _JsonEntry:
     name = str(flattener.cell(key))
     ids = tuple(flattener.ids_in((key, value)))
     match list(flattener.leaves("", value, depth)):
         case [("", float(number))] if key is not None:  # A member whose value is a plain number.
-            return _Entry(name, ids, number)
+            return _JsonEntry(name, ids, number)
         case leaves:
             content = sorted(f"{path} {leaf}" for path, leaf in leaves)
-            return _Entry(f"{name} {content}", ids)
+            return _JsonEntry(f"{name} {content}", ids)
 
 
 def _has_hidden_change(flattener: Flattener, old: object, new: object) -> bool:

@@ -45,7 +45,7 @@ def sentences(document: CompareDocument) -> list[str]:
     """Return the answer, and then what qualifies it."""
     if document["is_interrupted"]:
         return ["The search was interrupted, so it names no range, and shows only the runs that had finished."]
-    answer = _Answer(document)
+    answer = _RangeWording(document)
     lines = [answer.range(), *answer.failures(), *answer.undecided(), *answer.certainty(), *answer.timers()]
     return [printable(line, limit=1000) for line in lines]
 
@@ -70,7 +70,7 @@ class _MissedGoal(NamedTuple):
     counts: Sequence[int]
 
 
-class _Answer:
+class _RangeWording:
     """Words the result of a range search. Each public method gives one part of the answer."""
 
     def __init__(self, document: CompareDocument) -> None:

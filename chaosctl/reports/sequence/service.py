@@ -43,23 +43,34 @@ def failure_to_draw(run: StoredRun, name: str, check: CheckResult) -> tuple[str,
     Usually, these are the arguments themselves. If writes are lost and the check's evidence does not show that well, a
     lost write replaces the evidence. If the system never served again, its last failed operation is added.
     """
-    recording = run.recording
-    lost = lost_operations(run)
-    if lost and (losses := main_losses(recording)):
-        write, read, faults = losses[0]
-        cited = scope_of_failure(recording, check).evidence.calls
-        # If the check cites a final read, we prefer an earlier read that shows the loss. A final read comes after all
-        # faults, so all of them would seem to be the cause.
-        is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
-        if lost.isdisjoint(cited) or is_cited_late:
-            loss = _loss_evidence(write, read, faults)
-            if check.tells_loss:
-                return name, CheckResult(check.result, check.why, [loss])
-            return "lost-writes", CheckResult(check.result, loss.text, [loss])
-    cites_operations = any(piece.operations for piece in check.evidence)
-    if check.overdue and not cites_operations and (failure := _last_failure(recording)):
-        return name, replace(check, evidence=[*check.evidence, failure])
-    return name, check
+    loss = _better_evidence_of_loss(run, check)
+    if loss is None:
+        return name, _with_last_failure(run.recording, check)
+    # The diagram labels the failure "name: why", which must fit what it draws. So if the check's own words are not
+    # about lost writes, we use the name of the metric that counts them, and the words of the new evidence.
+    if check.tells_loss:
+        return name, CheckResult(check.result, check.why, [loss])
+    return "lost-writes", CheckResult(check.result, loss.text, [loss])
+
+
+def _better_evidence_of_loss(run: StoredRun, check: CheckResult) -> Evidence | None:
+    """Return evidence of a lost write, or None if there is none or the check already shows one well."""
+    lost_writes = lost_operations(run)
+    if not lost_writes:
+        return None
+    examples = main_losses(run.recording)
+    if not examples:
+        return None
+    write, read, faults = examples[0]
+
+    cited = scope_of_failure(run.recording, check).evidence.calls
+    cites_lost_write = not lost_writes.isdisjoint(cited)
+    # If the check cites a final read, we prefer an earlier read that shows the loss. A final read comes after all
+    # faults, so all of them would seem to be the cause.
+    is_cited_late = any(call.invoked.final for call in cited.values()) and not read.invoked.final
+    if cites_lost_write and not is_cited_late:
+        return None
+    return _loss_evidence(write, read, faults)
 
 
 def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> Evidence:
@@ -73,6 +84,14 @@ def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> 
     text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} answered a later read without it.'
     occurrences = tuple(fault.row.occurrence for fault in faults)
     return Evidence(text, operations=(write.invoked.index, read.invoked.index), faults=occurrences)
+
+
+def _with_last_failure(recording: Recording, check: CheckResult) -> CheckResult:
+    """Return the result with the last failed operation added, if the check waited in vain and cites no operation."""
+    cites_operations = any(piece.operations for piece in check.evidence)
+    if check.overdue and not cites_operations and (failure := _last_failure(recording)):
+        return replace(check, evidence=[*check.evidence, failure])
+    return check
 
 
 def _last_failure(recording: Recording) -> Evidence | None:

@@ -64,7 +64,7 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
         yield from wrap(verdict, MAX_VERDICT_COLUMNS, subsequent_indent="# ")
 
 
-class _Entry(NamedTuple):
+class _TranscriptLine(NamedTuple):
     """The columns of a line after its time."""
 
     actor: str
@@ -100,10 +100,10 @@ class _Formatter:
         details = printable(entry.details, MAX_LINE_BYTES) if isinstance(row, LogLine) else printable(entry.details)
         return f"{row.time / NS_PER_S:10.6f}  {actor:<{self._actor_columns}}  {verb:<9}  {details}".rstrip()
 
-    def _entry(self, row: Row | LogLine) -> _Entry | None:
+    def _entry(self, row: Row | LogLine) -> _TranscriptLine | None:
         match row:
             case LogLine():
-                return _Entry(row.node, "printed", row.text)
+                return _TranscriptLine(row.node, "printed", row.text)
             case MessageRow():
                 return self._departure(row) if row.status == "sent" else self._arrival(row)
             case Operation():
@@ -113,20 +113,20 @@ class _Formatter:
             case EventRow():
                 return _event_entry(row)
 
-    def _departure(self, row: MessageRow) -> _Entry:
+    def _departure(self, row: MessageRow) -> _TranscriptLine:
         link = row.type, row.process, row.dest
         self._sent_counts[link] += 1
         name = f"{row.type} {row.process}>{row.dest}#{self._sent_counts[link]}"
         # Only the traffic between services travels on numbered connections.
         self._messages[row.id] = _SentMessage(name, row.dest, is_between_services=row.connection > 0)
-        return _Entry(row.process, "sent", name + _as_suffix(_body_text(row)))
+        return _TranscriptLine(row.process, "sent", name + _as_suffix(_body_text(row)))
 
-    def _arrival(self, row: MessageRow) -> _Entry | None:
+    def _arrival(self, row: MessageRow) -> _TranscriptLine | None:
         name, dest, is_between_services = self._messages.get(row.id, _SentMessage(f"message {row.id}"))
         is_obvious = dest in self._clients or (is_between_services and not row.faults)
         if row.status == "delivered" and is_obvious:
             return None
-        return _Entry(dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row))
+        return _TranscriptLine(dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row))
 
     def _cause(self, row: MessageRow) -> str:
         names = dict.fromkeys(self._fault_names.get(fault, str(fault)) for fault in row.faults)
@@ -134,25 +134,27 @@ class _Formatter:
         return _as_suffix(join_nonempty(" ", row.why, by))
 
 
-def _operation_entry(row: Operation) -> _Entry:
+def _operation_entry(row: Operation) -> _TranscriptLine:
     if row.type == "invoke":
-        return _Entry(row.client, "invoked", f"{row.f}{_value_suffix(row.value)} at {row.node}")
-    return _Entry(row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value_suffix(row.value))
+        return _TranscriptLine(row.client, "invoked", f"{row.f}{_value_suffix(row.value)} at {row.node}")
+    return _TranscriptLine(
+        row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value_suffix(row.value)
+    )
 
 
-def _fault_entry(row: FaultRow) -> _Entry:
+def _fault_entry(row: FaultRow) -> _TranscriptLine:
     if row.phase == "healed":
-        return _Entry("", "ended", f"{name_and_kind(row)}  affected {row.touched}")
-    return _Entry("", row.phase, name_and_kind(row) + _as_suffix(row.why or affected_nodes(row)))
+        return _TranscriptLine("", "ended", f"{name_and_kind(row)}  affected {row.touched}")
+    return _TranscriptLine("", row.phase, name_and_kind(row) + _as_suffix(row.why or affected_nodes(row)))
 
 
-def _event_entry(row: EventRow) -> _Entry:
+def _event_entry(row: EventRow) -> _TranscriptLine:
     if change := change_in(row):
-        return _Entry(row.node, "variables", change_words(change) or "none yet")
+        return _TranscriptLine(row.node, "variables", change_words(change) or "none yet")
     if row.role != RUNNER:
-        return _Entry(row.node, "emitted", row.event + _as_suffix(_fields_text(row.fields)))
+        return _TranscriptLine(row.node, "emitted", row.event + _as_suffix(_fields_text(row.fields)))
     fields = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}
-    return _Entry(row.node, row.event, _fields_text(fields))
+    return _TranscriptLine(row.node, row.event, _fields_text(fields))
 
 
 def _body_text(row: MessageRow) -> str:

@@ -17,7 +17,7 @@ from enum import IntEnum, auto
 from typing import NamedTuple
 
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Wall
-from chaosctl.reports.sequence.steps import Arrow, Note
+from chaosctl.reports.sequence.steps import Arrow, Note, Step
 from chaosctl.reports.timeline.facts import Fact
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable
@@ -80,45 +80,60 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
         wall = Wall(sum(name in names for name, _ in whole.lifelines[: wall.position]), wall.partition)
 
     told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
-    steps = list(whole.key_steps)
-    details = set()
-    for fact in all_facts:
-        if fact.event_name in told_events:
-            continue
-        shown_nodes = tuple(sorted(names.intersection(fact.nodes)))
-        steps.append(Note(time_ns=fact.time_ns, lifelines=shown_nodes, text=fact.text, kind=fact.kind))
-        if fact.is_minor:
-            details.add((fact.time_ns, fact.text))
-
+    facts = [fact for fact in all_facts if fact.event_name not in told_events]
+    steps = [*whole.key_steps, *(_as_note(fact, names) for fact in facts)]
     diagram = replace(whole, lifelines=lifelines, steps=steps, wall=wall)
-    return Outline(diagram, list(_lines(diagram, details)))
+    return Outline(diagram, list(_lines(diagram, facts)))
 
 
-def _lines(diagram: Diagram, details: set[tuple[int, str]]) -> Iterator[Line]:
-    """Yield a line for each row. `details` has the time and the text of the facts that are details."""
-    topics: set[str] = set()
-    counts: Counter[object] = Counter()  # How many arrows so far had the same senders, receivers and label.
-    lost_label = ""  # The label of the previous row, if that row was a lost message.
+def _as_note(fact: Fact, lifelines: set[str]) -> Note:
+    shown_nodes = tuple(sorted(lifelines.intersection(fact.nodes)))
+    return Note(time_ns=fact.time_ns, lifelines=shown_nodes, text=fact.text, kind=fact.kind)
+
+
+def _is_fact(note: Note) -> bool:
+    """Return whether `_as_note` made this note. That of a key step has a `topic`: the name of its event or message."""
+    return not note.topic
+
+
+def _lines(diagram: Diagram, facts: list[Fact]) -> Iterator[Line]:
+    """Yield a line for each row, which shows a key message, one of these facts, or a key event."""
+    # The diagram joins equal notes into new ones, so we recognize the row of a minor fact by its time and text.
+    minor_facts = {(fact.time_ns, fact.text) for fact in facts if fact.is_minor}
+    seen_topics: set[str] = set()
+    arrow_counts: Counter[object] = Counter()
+    previous: Step | None = None
     for row in diagram.rows(limit=len(diagram.steps)):
         step = row.step
-        lost_before = lost_label
-        lost_label = step.label if isinstance(step, Arrow) and step.is_lost_to_all else ""
-        need = Importance.STEP if step.topic in topics else Importance.FIRST_STEP
-        topics.add(step.topic)
+        key_step_need = Importance.STEP if step.topic in seen_topics else Importance.FIRST_STEP
         if isinstance(step, Arrow):
-            key = frozenset(step.senders), frozenset(step.receivers), step.label
-            counts[key] += 1
-            text = _arrow_text(step, is_repeat=counts[key] > 1)
-            # The jitter of a backoff spreads the lost retries of several nodes over many rows, which all say the same.
-            is_lost_again = step.label == lost_label == lost_before
-            is_detail = counts[key] > MAX_EQUAL_ARROWS or is_lost_again
-            yield Line(row, text, Importance.DETAIL if is_detail else need)
-        elif step.topic:
-            subject = f"each of {_names(step.lifelines)}" if len(step.lifelines) > 1 else _names(step.lifelines)
-            yield Line(row, f"{subject} {step.text}", need)
-        else:  # Only facts have no topic.
-            is_detail = (step.time_ns, step.text) in details
-            yield Line(row, step.text, Importance.DETAIL if is_detail else Importance.ESSENTIAL)
+            ends_and_label = frozenset(step.senders), frozenset(step.receivers), step.label
+            arrow_counts[ends_and_label] += 1
+            nth = arrow_counts[ends_and_label]
+            is_detail = nth > MAX_EQUAL_ARROWS or _is_lost_again(step, previous)
+            yield Line(row, _arrow_text(step, is_repeat=nth > 1), Importance.DETAIL if is_detail else key_step_need)
+        elif _is_fact(step):
+            is_minor = (step.time_ns, step.text) in minor_facts
+            yield Line(row, step.text, Importance.DETAIL if is_minor else Importance.ESSENTIAL)
+        else:
+            yield Line(row, _event_text(step), key_step_need)
+        seen_topics.add(step.topic)
+        previous = step
+
+
+def _is_lost_again(arrow: Arrow, previous: Step | None) -> bool:
+    """Return whether this arrow and the step before it are lost messages with the same label.
+
+    The jitter of a backoff spreads the lost retries of several nodes over many rows, which all say the same.
+    """
+    if not isinstance(previous, Arrow):
+        return False
+    return arrow.is_lost_to_all and previous.is_lost_to_all and arrow.label == previous.label
+
+
+def _event_text(note: Note) -> str:
+    subject = f"each of {_names(note.lifelines)}" if len(note.lifelines) > 1 else _names(note.lifelines)
+    return f"{subject} {note.text}"
 
 
 def _arrow_text(arrow: Arrow, *, is_repeat: bool) -> str:

@@ -79,7 +79,7 @@ class Saturation(NamedTuple):
     """How many threads wanted each core, on average. It estimates how much slower the run must be."""
 
 
-class _Window(NamedTuple):
+class _CpuWindow(NamedTuple):
     """The CPU time of all processes between two samples. `start_ns` is in run time, and the rest in real time."""
 
     start_ns: int
@@ -121,7 +121,7 @@ class DelayMonitor:
 
         # Since the last `take`.
         self._backlog_ns_by_thread: dict[str, int] = {}
-        self._windows: deque[_Window] = deque(maxlen=SATURATION_WINDOWS)
+        self._windows: deque[_CpuWindow] = deque(maxlen=SATURATION_WINDOWS)
         self._saturations: list[Saturation] = []
         self._longest_stall_by_window: dict[int, CpuStall] = {}
         self._longest_ns_by_process: dict[str, int] = {}
@@ -193,7 +193,7 @@ class DelayMonitor:
                 if name == RUNNER:
                     runner_ran_ns += used.ran_ns
 
-        self._windows.append(_Window(start_ns, by_thread, runner_ran_ns))
+        self._windows.append(_CpuWindow(start_ns, by_thread, runner_ran_ns))
         if self.sees_backlogs and len(self._windows) == SATURATION_WINDOWS:
             self._record_saturation()
 

@@ -85,7 +85,7 @@ class Pool(Generic[JobT, ResultT]):
         """It may be raised at any time."""
         self._environment = environment or {}
         self._workers: list[_Worker[JobT]] = []
-        self._retries: deque[_Batch[JobT]] = deque()
+        self._retries: deque[_JobBatch[JobT]] = deque()
         self._batch_size = 1
 
     def run(self, jobs: Iterable[JobT], seconds: float | None = None) -> Generator[tuple[JobT, ResultT | JobFailure]]:
@@ -129,7 +129,7 @@ class Pool(Generic[JobT, ResultT]):
             if self._retries:
                 worker.start(self._retries.popleft())
             elif jobs := list(islice(pending_jobs, self._batch_size)):
-                worker.start(_Batch(jobs))
+                worker.start(_JobBatch(jobs))
         return any(worker.batch for worker in self._workers)
 
     def _results_of(self, worker: "_Worker[JobT]") -> Iterator[tuple[JobT, ResultT | JobFailure]]:
@@ -142,7 +142,7 @@ class Pool(Generic[JobT, ResultT]):
             self._workers.remove(worker)
             status = worker.reap()
             if batch.crashes + 1 < MAX_CRASHES_PER_JOB:
-                self._retries.extend(_Batch([job], batch.crashes + 1) for job in batch.jobs)
+                self._retries.extend(_JobBatch([job], batch.crashes + 1) for job in batch.jobs)
             else:
                 (job,) = batch.jobs  # A retry runs alone, so no other job is to blame.
                 yield job, JobFailure.of_status(status)
@@ -175,7 +175,7 @@ class Pool(Generic[JobT, ResultT]):
 
 
 @dataclass(frozen=True)
-class _Batch(Generic[JobT]):
+class _JobBatch(Generic[JobT]):
     """Jobs that one worker runs. A retry has a single job, and counts the workers that have crashed with it."""
 
     jobs: list[JobT]
@@ -189,10 +189,10 @@ class _Worker(Generic[JobT]):
     process: BaseProcess
     connection: "Connection[Any, Any]"
     """The pool sends a list of jobs. The worker answers with their results and the seconds that they took."""
-    batch: _Batch[JobT] | None = None
+    batch: _JobBatch[JobT] | None = None
     """What it is running. None while it is idle."""
 
-    def start(self, batch: _Batch[JobT]) -> None:
+    def start(self, batch: _JobBatch[JobT]) -> None:
         self.batch = batch
         with suppress(OSError):  # If the worker has exited, the pool notices when it reads the results.
             self.connection.send(batch.jobs)

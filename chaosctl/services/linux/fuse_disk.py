@@ -31,7 +31,7 @@ STAT_FIELDS = ("st_gid", "st_mode", "st_nlink", "st_size", "st_uid")
 STATVFS_FIELDS = ("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_favail", "f_ffree", "f_files", "f_flag", "f_frsize")
 
 
-class _Change(NamedTuple):
+class _ChangedRange(NamedTuple):
     """A range of a file that differs between the two copies."""
 
     offset: int
@@ -47,7 +47,7 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]  # mfusepy has no type
     def __init__(self, backing_store: Path) -> None:
         self._visible = str(backing_store / VISIBLE_COPY)
         self._synced = str(backing_store / SYNCED_COPY)
-        self._unsynced: dict[int, list[_Change]] = {}  # By inode, which survives renames and hard links.
+        self._unsynced: dict[int, list[_ChangedRange]] = {}  # By inode, which survives renames and hard links.
         self._o_sync_fds: set[int] = set()  # Each write to one of these is synced at once.
         self._lock = threading.RLock()  # FUSE calls from several threads.
 
@@ -82,7 +82,7 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]  # mfusepy has no type
     def write(self, path: str, data: bytes, offset: int, fd: int) -> int:
         with self._lock:
             size = os.pwrite(fd, data, offset)
-            self._unsynced.setdefault(os.fstat(fd).st_ino, []).append(_Change(offset, size))
+            self._unsynced.setdefault(os.fstat(fd).st_ino, []).append(_ChangedRange(offset, size))
             if fd in self._o_sync_fds:
                 self.fsync(path, _only_data=True, _fd=fd)
         return size
@@ -94,7 +94,7 @@ class FuseDisk(mfusepy.Operations):  # type: ignore[misc]  # mfusepy has no type
             # The removed range counts as changed. If the file grows again before the next sync, that range holds zeros,
             # and the sync must overwrite the old bytes in the synced copy.
             removed_bytes = max(0, old_status.st_size - length)
-            self._unsynced.setdefault(old_status.st_ino, []).append(_Change(length, removed_bytes))
+            self._unsynced.setdefault(old_status.st_ino, []).append(_ChangedRange(length, removed_bytes))
 
     # Open files.
 

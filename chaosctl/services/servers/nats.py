@@ -47,7 +47,7 @@ class NatsOptions(SystemOptions, frozen=True):
     """How often a server syncs its files. `always`: before it acknowledges. To change this, you need NATS 2.10."""
 
 
-class _Replay(NamedTuple):
+class _StreamPrefix(NamedTuple):
     """The elements of a stream up to the message with some sequence number."""
 
     elements: tuple[int, ...] = ()
@@ -70,7 +70,7 @@ class Nats(System):
     minimum_versions: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
     _is_first_start: bool
     """Set by `start`: False when the node restarts after a crash."""
-    _replay = _Replay()
+    _replay = _StreamPrefix()
     """What the latest read has found. Threads share it, and replace it as a whole."""
     _last_read_s = 0.0
 
@@ -97,10 +97,10 @@ class Nats(System):
         config_file.write_text(json.dumps(settings))  # NATS's configuration format is a superset of JSON.
         return [["nats-server", "--config", str(config_file)]]
 
-    def connect(self) -> "_Client":
-        return _Client(self.node.listen(CLIENT_PORT), self.timeout)
+    def connect(self) -> "_BlockingClient":
+        return _BlockingClient(self.node.listen(CLIENT_PORT), self.timeout)
 
-    def is_ready(self, client: "_Client") -> bool:
+    def is_ready(self, client: "_BlockingClient") -> bool:
         """Create the stream if needed, and return whether this replica is up to date.
 
         On the first start, all replicas must be up to date, so that the run begins with a complete cluster. After a
@@ -118,7 +118,7 @@ class Nats(System):
         required = self.node.names if self._is_first_start else [self.node.name]
         return up_to_date.issuperset(required)
 
-    def term_led(self, client: "_Client") -> int | None:
+    def term_led(self, client: "_BlockingClient") -> int | None:
         """Return Raft's term if this server leads the stream."""
         cluster = client.run(client.jetstream.stream_info(STREAM_NAME)).cluster
         if not self.node.peers:  # A single server always leads. It has no Raft, though some versions report a cluster.
@@ -128,20 +128,20 @@ class Nats(System):
         (file,) = Path(self.node.folder).glob(TERM_AND_VOTE_FILE)
         return int.from_bytes(file.read_bytes()[:TERM_BYTES], "little")
 
-    def add(self, client: "_Client", element: int) -> None:
+    def add(self, client: "_BlockingClient", element: int) -> None:
         """Publish a message, and wait for the acknowledgement."""
         client.run(client.jetstream.publish(STREAM_NAME, json.dumps(element).encode()))
 
-    def read(self, client: "_Client") -> list[int]:
+    def read(self, client: "_BlockingClient") -> list[int]:
         """Return all messages, as one of the servers has them."""
         if time.monotonic() - self._last_read_s > MAX_PAUSE_S:
-            self._replay = _Replay()
+            self._replay = _StreamPrefix()
         self._last_read_s = time.monotonic()
         replay = self._replay = client.run(_continue_replay(client.jetstream, self._replay))
         return list(replay.elements)
 
 
-class _Client:
+class _BlockingClient:
     """A blocking wrapper around the asyncio client, with its own event loop."""
 
     def __init__(self, address: str, timeout: float) -> None:
@@ -171,15 +171,15 @@ async def _ignore_error(_error: Exception) -> None:
     """Suppress the client's error log. The failing request raises the error anyway."""
 
 
-async def _continue_replay(jetstream: Any, known: _Replay) -> _Replay:
+async def _continue_replay(jetstream: Any, known: _StreamPrefix) -> _StreamPrefix:
     """Return the whole stream, of which `known` was the start when it was read."""
     rest = await _replay_from(jetstream, known.last_sequence)
     if rest.elements[:1] == known.elements[-1:] or not known.elements:
-        return _Replay(known.elements[:-1] + rest.elements, rest.last_sequence)
+        return _StreamPrefix(known.elements[:-1] + rest.elements, rest.last_sequence)
     return await _replay_from(jetstream, 1)  # The server has lost that message, or does not have it yet.
 
 
-async def _replay_from(jetstream: Any, sequence: int) -> _Replay:
+async def _replay_from(jetstream: Any, sequence: int) -> _StreamPrefix:
     """Subscribe to the stream from a sequence number on, and return the elements that it had at that moment."""
     from nats.js.api import ConsumerConfig, DeliverPolicy  # noqa: PLC0415
 
@@ -198,4 +198,4 @@ async def _replay_from(jetstream: Any, sequence: int) -> _Replay:
     messages = [await inbox.get() for _ in range(message_count)]
     await subscription.unsubscribe()
     elements = tuple(json.loads(message.data) for message in messages)
-    return _Replay(elements, messages[-1].metadata.sequence.stream if messages else sequence)
+    return _StreamPrefix(elements, messages[-1].metadata.sequence.stream if messages else sequence)

@@ -114,10 +114,10 @@ class RedisSentinel(System):
             *(f"sentinel known-replica {PRIMARY_NAME} {replica.host} {replica.port}" for replica in replicas),
         ]
 
-    def connect(self) -> "_Client":
+    def connect(self) -> "_SentinelClient":
         """Return a client that asks this node's sentinel for the primary."""
         sentinel = self._open_connection(self.node.listen_address(SENTINEL_PORT))
-        return _Client(sentinel, self._open_connection)
+        return _SentinelClient(sentinel, self._open_connection)
 
     def _open_connection(self, address: Address) -> "Redis":
         from redis import Redis  # noqa: PLC0415 - an optional dependency.
@@ -133,7 +133,7 @@ class RedisSentinel(System):
             decode_responses=True,
         )
 
-    def is_ready(self, client: "_Client") -> bool:
+    def is_ready(self, client: "_SentinelClient") -> bool:
         """Return whether the primary answers. On first start, all sentinels and replicas must be online too."""
         replication = client.execute("info", "replication")
         if not self._is_first_start:
@@ -143,7 +143,7 @@ class RedisSentinel(System):
         other_sentinels = client.sentinel.sentinel_master(PRIMARY_NAME)["num-other-sentinels"]
         return other_sentinels == peer_count and all(state == "online" for state in replica_states)
 
-    def term_led(self, client: "_Client") -> int | None:
+    def term_led(self, client: "_SentinelClient") -> int | None:
         """Return the primary's epoch if this node's sentinel names this node as the primary.
 
         The epoch is Sentinel's number for a configuration. Every failover raises it.
@@ -152,24 +152,24 @@ class RedisSentinel(System):
         is_this_node = f"{primary['ip']}:{primary['port']}" == self.node.address(REDIS_PORT)
         return int(primary["config-epoch"]) if is_this_node else None
 
-    def read(self, client: "_Client", key: int | str | None = None) -> list[int] | int | None:
+    def read(self, client: "_SentinelClient", key: int | str | None = None) -> list[int] | int | None:
         """Return the value of a key (None if it is missing) or, without a key, the elements of the set."""
         if key is None:
             return sorted(map(int, client.execute("smembers", SET_KEY)))
         value = client.execute("get", key)
         return None if value is None else int(value)
 
-    def add(self, client: "_Client", element: int) -> None:
+    def add(self, client: "_SentinelClient", element: int) -> None:
         client.execute("sadd", SET_KEY, element)
 
-    def write(self, client: "_Client", key: int | str, value: int) -> None:
+    def write(self, client: "_SentinelClient", key: int | str, value: int) -> None:
         client.execute("set", key, value)
 
-    def query(self, client: "_Client", query: RedisQuery) -> list[object]:
+    def query(self, client: "_SentinelClient", query: RedisQuery) -> list[object]:
         return query.run(partial(client.execute, "execute_command"))
 
 
-class _Client:
+class _SentinelClient:
     """Connections to a node's sentinel and to the primary that it names."""
 
     def __init__(self, sentinel: "Redis", connect: Callable[[Address], "Redis"]) -> None:

@@ -37,7 +37,7 @@ class RedisParser:
         """The number of the database that the client has selected."""
         self._exchanges = count(1)  # An *exchange* is the number that a command shares with its reply.
         self._unanswered: deque[Meaning] = deque()
-        self._transaction: _Transaction | None = None
+        self._transaction: _QueuedCommands | None = None
         self._has_asked_to_subscribe = False
         self._is_subscribed = False
 
@@ -71,10 +71,10 @@ class RedisParser:
         if verb == "SELECT":
             self.database = int(arguments[0])
         if verb == "MULTI":
-            self._transaction = _Transaction()
+            self._transaction = _QueuedCommands()
             return Meaning()
         if verb in ("EXEC", "DISCARD"):
-            transaction = self._transaction or _Transaction()
+            transaction = self._transaction or _QueuedCommands()
             self._transaction = None
             return transaction.meaning_of_end(verb, next(self._exchanges))
         if _UNLABELLED_COMMAND.fullmatch(verb):
@@ -112,7 +112,7 @@ class RedisParser:
 
 
 @dataclass
-class _Transaction:
+class _QueuedCommands:
     """The commands since MULTI."""
 
     labels: LabelList = field(default_factory=LabelList)

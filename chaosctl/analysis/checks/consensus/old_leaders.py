@@ -82,7 +82,7 @@ class LeasesDisjoint:
 # Writes and answers of an old leader.
 
 
-class _Write(NamedTuple):
+class _AcceptedWrite(NamedTuple):
     """A write that the shared resource accepted, according to the resource or to a client."""
 
     position: int
@@ -103,9 +103,11 @@ def _judge_writes(recording: Recording) -> CheckResult:
     """Fencing tokens must not decrease in the resource's own order of writes."""
     # A write can appear twice: in the resource's event, and in the answer to a client. The sort keeps the event first,
     # so that the evidence has the time of the write and not that of its answer.
-    writes = [_Write(event.position, event.token, event.holder, event) for event in events_of(recording, WorkWritten)]
+    writes = [
+        _AcceptedWrite(event.position, event.token, event.holder, event) for event in events_of(recording, WorkWritten)
+    ]
     writes += [
-        _Write(int(call.result["position"]), int(call.result["token"]), call.result["holder"], call.last)
+        _AcceptedWrite(int(call.result["position"]), int(call.result["token"]), call.result["holder"], call.last)
         for call in successful_calls(recording, "work")
     ]
     writes.sort(key=attrgetter("position"))
@@ -120,7 +122,7 @@ def _judge_writes(recording: Recording) -> CheckResult:
     return passed("The resource accepted all writes in the order of their fencing tokens.", work=count)
 
 
-class _Answer(NamedTuple):
+class _WhoLeadsAnswer(NamedTuple):
     """An answer to `who-leads`."""
 
     leader: str
@@ -138,16 +140,16 @@ def _judge_answers(recording: Recording) -> CheckResult:
     Concurrent requests may be answered in any order. So we compare an answer only with those that clients had
     received before its request was sent.
     """
-    newest: _Answer | None = None  # The answer with the highest term so far.
-    newest_at_invocation: dict[int, _Answer | None] = {}  # By process: `newest` when it sent its open request.
-    by_term: dict[int, _Answer] = {}
+    newest: _WhoLeadsAnswer | None = None  # The answer with the highest term so far.
+    newest_at_invocation: dict[int, _WhoLeadsAnswer | None] = {}  # By process: `newest` when it sent its open request.
+    by_term: dict[int, _WhoLeadsAnswer] = {}
     for row in recording.operations:
         if row.f != "who-leads":
             continue
         if row.type == "invoke":
             newest_at_invocation[row.process] = newest
         elif row.type == "ok" and row.process in newest_at_invocation:
-            answer = _Answer(row.value["leader"], int(row.value["term"]), row)
+            answer = _WhoLeadsAnswer(row.value["leader"], int(row.value["term"]), row)
             first = by_term.setdefault(answer.term, answer)
             if first.leader != answer.leader:
                 why = f"Clients received two leaders for term {answer.term}."
@@ -161,7 +163,7 @@ def _judge_answers(recording: Recording) -> CheckResult:
     return passed("No client received an old leader.", terms=len(by_term))
 
 
-def _report_old_leader(earlier: _Answer, later: _Answer) -> CheckResult:
+def _report_old_leader(earlier: _WhoLeadsAnswer, later: _WhoLeadsAnswer) -> CheckResult:
     why = (
         f"{later.row.node} named the old leader {later.leader} (term {later.term}) after"
         f" {earlier.row.node} had named {earlier.leader} (term {earlier.term})."

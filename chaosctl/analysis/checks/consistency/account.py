@@ -150,7 +150,7 @@ class NeverOverdrawn:
 # Entries and statements.
 
 
-class _Entry(NamedTuple):
+class _AccountEntry(NamedTuple):
     """A deposit or a withdrawal."""
 
     number: int
@@ -162,17 +162,17 @@ class _Statement(NamedTuple):
     """A node's final list of all entries, in order."""
 
     call: Call
-    entries: list[_Entry]
+    entries: list[_AccountEntry]
 
     def evidence(self) -> Evidence:
         text = f"{self.call.last.node} returned the final statement with {_entry_count_text(len(self.entries))}"
         return operation_evidence(self.call.last, text)
 
 
-def _entry_of(call: Call) -> _Entry:
+def _entry_of(call: Call) -> _AccountEntry:
     number = int(call.invoked.value["number"])
     sign = 1 if call.invoked.f == "deposit" else -1
-    return _Entry(number, sign * _amount(call))
+    return _AccountEntry(number, sign * _amount(call))
 
 
 def _amount(call: Call) -> int:
@@ -186,7 +186,7 @@ def _place(call: Call) -> int:
 
 def _final_statements(recording: Recording) -> list[_Statement]:
     return [
-        _Statement(call, [_Entry(int(number), int(change)) for number, change in call.result])
+        _Statement(call, [_AccountEntry(int(number), int(change)) for number, change in call.result])
         for call in successful_calls(recording, "statement", final=True)
     ]
 
@@ -222,7 +222,7 @@ def _report_lost_entries(
     return replace(finding, tells_loss=True)
 
 
-def _discard_evidence(recording: Recording, entry: _Entry) -> list[Evidence]:
+def _discard_evidence(recording: Recording, entry: _AccountEntry) -> list[Evidence]:
     """Name the first node that reported dropping this entry, if one did."""
     for event in events_of(recording, Discarded):
         if entry.number in event.numbers:

@@ -52,7 +52,7 @@ Objects = dict[ObjectKey, list[Call]]
 # Which layout a history has.
 
 
-class _Layout(Enum):
+class _ValueLayout(Enum):
     """How the value of an operation names its object. The table above has an example of each."""
 
     BARE = auto()
@@ -62,19 +62,19 @@ class _Layout(Enum):
     TRANSACTIONS = auto()
 
 
-def _layout_of(calls: Iterable[Call], model: Model) -> _Layout:
+def _layout_of(calls: Iterable[Call], model: Model) -> _ValueLayout:
     """Return the layout of a history. The user can state it with `model.keyed`. If that is None, we guess."""
     if isinstance(model, MultiRegister):
-        return _Layout.TRANSACTIONS
+        return _ValueLayout.TRANSACTIONS
     if isinstance(model, Mutex):
-        return _Layout.NAMED_MUTEXES if values_name_mutexes(calls, model) else _Layout.ONE_MUTEX
+        return _ValueLayout.NAMED_MUTEXES if values_name_mutexes(calls, model) else _ValueLayout.ONE_MUTEX
     is_keyed = arguments_look_keyed(calls) if model.keyed is None else model.keyed
-    return _Layout.KEYED if is_keyed else _Layout.BARE
+    return _ValueLayout.KEYED if is_keyed else _ValueLayout.BARE
 
 
 def has_keys(calls: Iterable[Call], model: Model) -> bool:
     """Return whether the value of every operation is `[key, value]`."""
-    return _layout_of(calls, model) is _Layout.KEYED
+    return _layout_of(calls, model) is _ValueLayout.KEYED
 
 
 def arguments_look_keyed(calls: Iterable[Call]) -> bool:
@@ -114,15 +114,15 @@ def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
 def objects_of(calls: list[Call], model: Model) -> Objects:
     """Group calls by their object. The calls keep their order, and their values keep the key."""
     match _layout_of(calls, model):
-        case _Layout.BARE:
+        case _ValueLayout.BARE:
             return {f"the {type(model).__name__.lower()}": calls}
-        case _Layout.KEYED:
+        case _ValueLayout.KEYED:
             keys = [hashable(call.invoked.value[0]) for call in calls]
-        case _Layout.ONE_MUTEX:
+        case _ValueLayout.ONE_MUTEX:
             keys = [None] * len(calls)
-        case _Layout.NAMED_MUTEXES:
+        case _ValueLayout.NAMED_MUTEXES:
             keys = [hashable(call.invoked.value) for call in calls]
-        case _Layout.TRANSACTIONS:
+        case _ValueLayout.TRANSACTIONS:
             keys = _register_group_names(calls)
 
     objects: Objects = {}
@@ -163,16 +163,16 @@ def infer_model(calls: Sequence[Call]) -> Model | None:
 def fits_model(model: Model, calls: Sequence[Call]) -> bool:
     """Return whether all arguments and results have a form that the model accepts."""
     layout = _layout_of(calls, model)
-    if layout is _Layout.BARE and type(model) is Register:  # It accepts any value, except in a cas.
+    if layout is _ValueLayout.BARE and type(model) is Register:  # It accepts any value, except in a cas.
         calls = [call for call in calls if call.invoked.f == "cas"]
     return all(_call_fits(model, call, layout) for call in calls)
 
 
-def _call_fits(model: Model, call: Call, layout: _Layout) -> bool:
+def _call_fits(model: Model, call: Call, layout: _ValueLayout) -> bool:
     """Return whether the model accepts the value of a call: the result of a read, or the argument of a write."""
     f = call.invoked.f
     # `objects_of` groups transactions by the registers in their arguments. It does so even for those that failed.
-    if layout is _Layout.TRANSACTIONS and not model.accepts("txn", call.invoked.value):
+    if layout is _ValueLayout.TRANSACTIONS and not model.accepts("txn", call.invoked.value):
         return False
 
     if f not in model.result_operations:
@@ -182,7 +182,7 @@ def _call_fits(model: Model, call: Call, layout: _Layout) -> bool:
     else:
         return True  # There is no result that could have the wrong form.
 
-    if layout is _Layout.KEYED:
+    if layout is _ValueLayout.KEYED:
         return is_key_value_pair(value) and model.accepts(f, value[1])
     return model.accepts(f, value)
 

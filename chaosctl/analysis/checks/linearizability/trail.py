@@ -35,19 +35,19 @@ def order_of(plan: SearchPlan, trail: Trail) -> Linearization:
     return _Replay(plan).run(_choices_in(trail))
 
 
-class _Choice(NamedTuple):
+class _PlacedUpdate(NamedTuple):
     """The search let the update `bit` take effect before the return point at `position`."""
 
     position: int
     bit: Bits
 
 
-def _choices_in(trail: Trail) -> list[_Choice]:
+def _choices_in(trail: Trail) -> list[_PlacedUpdate]:
     """Return the choices of a trail, oldest first. The trail is a linked list that starts with the newest."""
     choices = []
     while trail is not None:
         trail, position, bit = trail
-        choices.append(_Choice(position, bit))
+        choices.append(_PlacedUpdate(position, bit))
     return choices[::-1]
 
 
@@ -68,7 +68,7 @@ class _Replay:
         self.hider_positions: dict[Pending, int] = {}
         """For each overwritten update: the position in `order` of the update that hid it."""
 
-    def run(self, choices: list[_Choice]) -> Linearization:
+    def run(self, choices: list[_PlacedUpdate]) -> Linearization:
         """Walk along the return points, and apply each choice at its point."""
         points = self.plan.points
         position = 0

@@ -141,7 +141,7 @@ def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: i
 # The balance of an account over time.
 
 
-class _Change(NamedTuple):
+class _AccountDelta(NamedTuple):
     """What one node's part of a transaction adds to an account. A step that did not happen is at END_OF_TIME."""
 
     amount: int
@@ -157,7 +157,7 @@ class _Change(NamedTuple):
 class _PendingTotal:
     """Sums up the changes that are prepared, but neither committed nor aborted."""
 
-    def __init__(self, changes: list[_Change]) -> None:
+    def __init__(self, changes: list[_AccountDelta]) -> None:
         # A change without a prepare begins when it ends, so that every change is added before it is subtracted.
         self._begun = RunningTotal((min(change.prepared_ns, change.ended_ns), change.amount) for change in changes)
         self._ended = RunningTotal((change.ended_ns, change.amount) for change in changes)
@@ -171,7 +171,7 @@ class _PendingTotal:
 class _AccountHistory:
     """The changes of one account, summed up once so that each refusal needs only binary searches."""
 
-    def __init__(self, changes: list[_Change]) -> None:
+    def __init__(self, changes: list[_AccountDelta]) -> None:
         self.committed = RunningTotal((change.committed_ns, change.amount) for change in changes)
         self.debits = _PendingTotal([change for change in changes if change.amount < 0])
         self.credits = _PendingTotal([change for change in changes if change.amount > 0])
@@ -182,12 +182,12 @@ def _account_histories(recording: Recording) -> dict[str, _AccountHistory]:
     return {account: _AccountHistory(changes) for account, changes in _changes_by_account(recording).items()}
 
 
-def _changes_by_account(recording: Recording) -> dict[str, list[_Change]]:
-    changes: dict[str, list[_Change]] = {}
+def _changes_by_account(recording: Recording) -> dict[str, list[_AccountDelta]]:
+    changes: dict[str, list[_AccountDelta]] = {}
     for branch in branches_of(recording):
         prepared_ns = _earliest_prepare_ns(recording, branch)
         for account, amount in (branch.effects or {}).items():
-            change = _Change(
+            change = _AccountDelta(
                 amount,
                 prepared_ns,
                 committed_ns=_first_event_ns(branch, Committed),

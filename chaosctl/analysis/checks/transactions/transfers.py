@@ -90,7 +90,7 @@ class AcksSettled:
         return passed(why, ok=acknowledged, accepted=len(by_gid))
 
 
-class _Transfer(NamedTuple):
+class _TransferCommits(NamedTuple):
     """The commits of a transfer, of its compensation and of its repairs, in order of time."""
 
     gid: str
@@ -115,7 +115,7 @@ class _Transfer(NamedTuple):
         return net == requested
 
 
-def _transfers_of(recording: Recording) -> list[_Transfer]:
+def _transfers_of(recording: Recording) -> list[_TransferCommits]:
     commits: defaultdict[str, list[Commit]] = defaultdict(list)
     for branch in branches_of(recording):
         for event in branch.events_of_type(Committed):
@@ -124,7 +124,7 @@ def _transfers_of(recording: Recording) -> list[_Transfer]:
     transfers = []
     for gid, transfer_commits in commits.items():
         transfer_commits.sort(key=lambda commit: commit.event.time)
-        transfers.append(_Transfer(gid, transfer_commits))
+        transfers.append(_TransferCommits(gid, transfer_commits))
     return transfers
 
 

@@ -1,13 +1,14 @@
 """What must hold after every trial? Each invariant is a function, which returns an anomaly if it is violated.
 
 Most anomalies come from `changes_match_an_ending`. Suppose that a payment raises a total by 1 without a fault. That is
-one *ending*, or correct way to end. If the payment `has_failed`, by getting any answer but its usual one, "nothing
+one *ending*, or correct way to end. If the payment *fails*, by getting any answer but its usual one, "nothing
 changes" is a second ending. A trial in which it succeeds, and raises the total by 2, gives:
 
     analysis.closest.ending           NO_FAULT, the ending that fits best
     analysis.closest.wrong.surplus    the change "+2", which only the trial has
     analysis.closest.wrong.missing    the change "+1", which only the ending has
     analysis.closest.abort            None, because nothing suggests that the application gave up midway
+    analysis.has_failed               [False], with one item for each answer, so a retry or a race has several
 
 Above each invariant stand the sentences that a report prints for it, so a search for the words of a finding ends at the
 rule that decided it. `wording/symptoms.py` fills in their placeholders, which `AnomalyType` lists:
@@ -85,22 +86,34 @@ def _is_too_much(wrong: Mismatch, analysis: TrialAnalysis) -> bool:
     because the larger change "+2" took its place. So the trial has done too much if surplus changes outweigh the
     missing changes of each kind. A *kind* is a table with a verb, such as the new rows of `orders`.
     """
+    if not wrong.missing:
+        return True  # All that is wrong is surplus.
     surplus_by_kind = by_kind(wrong.surplus)
     for kind, missing in by_kind(wrong.missing).items():
         surplus = surplus_by_kind[kind]
-        table = missing[0].table
-        if len(surplus) == len(missing):
+        if len(surplus) == len(missing):  # As many rows have changed as expected, so their contents decide.
             has_larger_numbers = _have_moved_further(surplus, missing, analysis.comparison)
-            # A list in Redis is one row, however many entries it gains. An effect that counts them shows the excess.
-            has_extra_entries = is_among(table, _sources_of_effects(wrong.surplus, analysis))
-            is_outweighed = has_larger_numbers or has_extra_entries
-        elif is_among(table, analysis.warm_up.polled):
-            is_outweighed = False  # A table that the application polls may be a queue, whose extra rows are late work.
+            is_outweighed = has_larger_numbers or _has_extra_entries(missing[0].table, wrong, analysis)
         else:
-            is_outweighed = len(surplus) > len(missing)
+            is_outweighed = _has_extra_rows(surplus, missing, analysis)
         if not is_outweighed:
             return False
     return True
+
+
+def _has_extra_rows(surplus: list[Change], missing: list[Change], analysis: TrialAnalysis) -> bool:
+    """Return whether the number of changed rows of one kind shows extra work."""
+    if is_among(missing[0].table, analysis.warm_up.polled):
+        return False  # A table that the application polls may be a queue, whose extra rows are late work.
+    return len(surplus) > len(missing)
+
+
+def _has_extra_entries(table: str, wrong: Mismatch, analysis: TrialAnalysis) -> bool:
+    """Return whether a query of the user that reads this table or key has surplus results.
+
+    A list in Redis is one row, however many entries it gains. So only such a query shows that it has gained too many.
+    """
+    return is_among(table, _sources_of_effects(wrong.surplus, analysis))
 
 
 def _sources_of_effects(rows: list[Change], analysis: TrialAnalysis) -> list[str]:
@@ -217,23 +230,37 @@ DENIES_WORK = AnomalyType(
 
 def refusal_implies_no_work(analysis: TrialAnalysis) -> TrialAnomaly | None:
     """A request that is unexpectedly refused must not take effect, because its client will assume that it did not."""
-    trial, closest = analysis.trial, analysis.closest
+    closest = analysis.closest
     if closest is None or not analysis.actual:
         return None
-    is_work_done = closest.ending in (Ending.NO_FAULT, Ending.TWICE, Ending.SERIAL, Ending.ONE_UNDONE)
-    has_loser_aborted = trial.race and closest.abort
-    if has_loser_aborted or not is_work_done:
+    is_work_done = closest.ending in (
+        Ending.NO_FAULT,  # The request has taken effect once.
+        Ending.TWICE,  # It has ended as if sent twice in a row.
+        Ending.SERIAL,  # The requests of a race have ended as if sent one after the other.
+        Ending.ONE_UNDONE,  # One attempt has aborted, but the work of another remains.
+    )
+    if not is_work_done:
         return None
+    is_denied = _does_race_deny_work(closest, analysis) if analysis.trial.race else _do_attempts_deny_work(analysis)
+    return TrialAnomaly(DENIES_WORK, subjects=[ANSWERS]) if is_denied else None
 
-    refusals = [answer.is_refusal for answer in trial.answers]
-    # Both requests of a race have taken effect, so one unusual refusal is wrong. But the attempts of a retried request
-    # may share their work, so that is denied only if all were refused.
-    if trial.race:
-        serial_answers = analysis.serial_answers(HELD) + analysis.serial_answers(OTHER)
-        is_refused = any(refusals) and not any(answer.is_refusal for answer in serial_answers)
-    else:
-        is_refused = all(refusals) and all(analysis.has_failed)
-    return TrialAnomaly(DENIES_WORK, subjects=[ANSWERS]) if is_refused else None
+
+def _does_race_deny_work(closest: EndingDiff, analysis: TrialAnalysis) -> bool:
+    """Return whether either request of a race was unexpectedly refused, although both have taken effect."""
+    if closest.abort:
+        return False  # The loser has given up, so its refusal is true.
+    serial_answers = analysis.serial_answers(HELD) + analysis.serial_answers(OTHER)
+    if any(answer.is_refusal for answer in serial_answers):
+        return False  # One is refused even if they are sent one after the other.
+    return any(answer.is_refusal for answer in analysis.trial.answers)
+
+
+def _do_attempts_deny_work(analysis: TrialAnalysis) -> bool:
+    """Return whether a request and all its retries were unexpectedly refused.
+
+    One refusal among them is not enough, because another attempt may have done the work.
+    """
+    return all(answer.is_refusal for answer in analysis.trial.answers) and all(analysis.has_failed)
 
 
 COUNT_OUT_OF_RANGE = AnomalyType(

@@ -1,19 +1,24 @@
 """Decides what the response of an HTTP service means for the operation that a client sent.
 
-| answer                                                          | the operation          |
-| --------------------------------------------------------------- | ---------------------- |
-| 2xx                                                             | succeeded              |
-| 307, 308                                                        | goes to `Location`     |
-| 2xx without `success`; 4xx but 408; `refused`; no connection    | failed                 |
-| 5xx, 408, another 3xx; no answer, or an incomplete one          | is indeterminate       |
+An operation that did not succeed raises Refused if it certainly changed nothing, and Indeterminate if it may have
+changed something. The difference matters: the checks blame the service if a refused write shows up later.
 
-After `refused`, 421, 429 or no connection, the client offers the operation to another node.
+By default, the status decides. Refused has three meanings:
 
-The matchers of the request come before this table. The first that fits decides: `missing`, `indeterminate`, `refused`,
-and then `success`.
+| response                               | raises                           | meaning                              |
+| -------------------------------------- | -------------------------------- | ------------------------------------ |
+| 2xx                                    | nothing                          | The operation succeeded.             |
+| 421, 429; no connection                | a plain Refused                  | An outage: try another node.         |
+| BAD_REQUEST_STATUSES, such as 404      | RequestMismatch, a Refused       | The file does not fit the service.   |
+| another 4xx but 408, such as 409       | Refused with PRECONDITION_FAILED | A healthy service says "no".         |
+| 3xx, 408, 5xx; no complete answer      | Indeterminate                    | The operation may have been done.    |
 
-A failed operation certainly changed nothing, and raises Refused. An *indeterminate* one may have changed something, and
-raises Indeterminate. The difference matters: the checks blame the service if a failed write shows up later.
+The exceptions are 307 and 308, which `session.py` follows to their `Location`. One that still gets here is an outage.
+
+The experiment file can override this table with *matchers*, which describe responses (`matcher.py`). For example,
+`refused = { status = 503, code = "busy" }` makes that response a plain Refused. The first matcher that fits decides:
+`missing` (nothing is there, which callers ask first), `indeterminate`, `refused`, and then `success`. If a 2xx does not
+match `success`, its body decides between Refused and Indeterminate.
 """
 
 from collections.abc import Callable, Container
@@ -79,7 +84,13 @@ class Exchange(msgspec.Struct, frozen=True):
     @property
     def is_missing(self) -> bool:
         """Whether the response means that the key does not exist, or that the queue is empty."""
-        return self.matches(self.request.matchers.missing)
+        for item in self.request.matchers.missing:
+            if item.lacks_answer:  # The item "absent", which no other matcher may have.
+                if self.answer is ABSENT and self.is_success:
+                    return True
+            elif self._fits(item):
+                return True
+        return False
 
     @property
     def is_success(self) -> bool:
@@ -107,11 +118,12 @@ class Exchange(msgspec.Struct, frozen=True):
     def matches(self, matcher: list[Alternative]) -> bool:
         return any(map(self._fits, matcher))
 
-    def raise_unless_succeeded(self, *, may_refuse: bool = False, refusals: Container[int] = ()) -> None:
-        """Raise Refused or Indeterminate as the table above says.
+    def raise_unless_succeeded(self, *, may_say_no: bool = False, statuses_meaning_no: Container[int] = ()) -> None:
+        """Raise Refused or Indeterminate as the matchers and the table above say.
 
-        A plain Refused counts as an outage, and one with PRECONDITION_FAILED as the "no" of a healthy service. With
-        `may_refuse`, a 2xx that does not match `success` is such a "no". So are the BAD_REQUEST_STATUSES in `refusals`.
+        The arguments are for operations to which a healthy service may say "no", such as a transfer from an empty
+        account. With `may_say_no`, a 2xx with a body such as `{"ok": false}` is such a "no" instead of an outage.
+        A status in `statuses_meaning_no`, such as 422, is a "no" instead of a RequestMismatch.
         """
         if self.is_success:
             return
@@ -119,8 +131,8 @@ class Exchange(msgspec.Struct, frozen=True):
             raise Indeterminate(self.summary, status=0 if self.status in SUCCESS_STATUSES else self.status)
         if self.matches(self.request.matchers.refused):
             raise Refused(self.summary)
-        self._raise_for_status(refusals)
-        self._raise_for_body(ErrorCode.PRECONDITION_FAILED if may_refuse else None)
+        self._raise_for_status(statuses_meaning_no)
+        self._raise_for_body(ErrorCode.PRECONDITION_FAILED if may_say_no else None)
 
     def raise_unless_accepted(self) -> None:
         """The same for a login or a setup request. It may be a form, which sets its cookie and redirects."""
@@ -135,17 +147,15 @@ class Exchange(msgspec.Struct, frozen=True):
         return [item for item in items if self.status in (item.statuses or SUCCESS_STATUSES)]
 
     def _fits(self, item: Alternative) -> bool:
-        if item.lacks_answer:
-            return self.answer is ABSENT and self.is_success
         if item.statuses and self.status not in item.statuses:
             return False
         return all(condition.holds(self.body, self.document, self.values) for condition in item.conditions)
 
-    def _raise_for_status(self, refusals: Container[int]) -> None:
+    def _raise_for_status(self, statuses_meaning_no: Container[int]) -> None:
         status = self.status
         if status in TRY_AGAIN_STATUSES:
             raise Refused(self.summary)
-        if status in BAD_REQUEST_STATUSES and status not in refusals:
+        if status in BAD_REQUEST_STATUSES and status not in statuses_meaning_no:
             hint = self.text_hint
             raise RequestMismatch(f"{self.summary}." if hint else self.summary, status=status, hint=hint)
         if 400 <= status < 500 and status != HTTPStatus.REQUEST_TIMEOUT:

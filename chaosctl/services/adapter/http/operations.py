@@ -147,7 +147,9 @@ def _value_of(name: str, exchange: Exchange, expected: Expectation | None) -> ob
     """
     is_missing = exchange.is_missing
     if not is_missing:
-        exchange.raise_unless_succeeded(may_refuse=name in MAY_BE_REFUSED, refusals=REFUSAL_STATUSES.get(name, ()))
+        exchange.raise_unless_succeeded(
+            may_say_no=name in MAY_BE_REFUSED, statuses_meaning_no=REFUSAL_STATUSES.get(name, ())
+        )
     has_value = name in VALUE_FIELDS
     value = with_integers(exchange.answer) if has_value and not is_missing else None
 
