@@ -29,9 +29,12 @@ class Copy:
     def __init__(self, file):
         self.lock = threading.Lock()
         self.keys = {}
-        for line in file.read_text().splitlines() if file.exists() else []:
-            key, *self.keys[key] = json.loads(line)
         self.log = file.open("a", buffering=1)
+        *lines, torn = file.read_bytes().split(b"\n")
+        if torn:  # A power cut has left half a line, which was never acknowledged.
+            self.log.truncate(file.stat().st_size - len(torn))
+        for line in lines:
+            key, *self.keys[key] = json.loads(line)
 
     def get(self, key):
         return self.keys.get(key, NOTHING)

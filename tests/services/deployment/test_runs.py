@@ -5,6 +5,7 @@ values in JSON and always answers 200, so its experiment must say how to read th
 """
 
 import json
+import runpy
 import shutil
 import socket
 import subprocess
@@ -79,6 +80,18 @@ def run_example(tmp_path, monkeypatch):
 def test_only_majority_writes_survive_a_partition(run_example, name, valid):
     verdict = run_example(f"kvd/{name}.toml", *DURATION_OVERRIDES).verdict
     assert verdict.checks["linearizable"].result == valid
+
+
+def test_the_example_store_goes_on_after_a_torn_append(tmp_path):
+    open_copy = runpy.run_path(str(KVD / "kvd.py"))["Copy"]
+    file = tmp_path / "log.jsonl"
+    file.write_text('["a", [1, "x"], "kept"]\n["a", [2, ')
+    first = open_copy(file)
+    with first.log:
+        first.put("b", [1, "x"], "new")
+    second = open_copy(file)
+    with second.log:
+        assert (second.get("a")[1], second.get("b")[1]) == ("kept", "new")
 
 
 @pytest.mark.conformance
