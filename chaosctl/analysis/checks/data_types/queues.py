@@ -269,14 +269,25 @@ class QueueTally(NamedTuple):
 
     @classmethod
     def of(cls, recording: Recording, queues: list[_QueueHistory]) -> Self:
+        invented: list[_Received] = []
+        lost_initial: list[Hashable] = []
+        duplicates: list[_Duplicate] = []
+        reorderings: list[_Reordering] = []
+        received_count = 0
+        for queue in queues:
+            invented += queue.invented()
+            lost_initial += queue.lost_initial()
+            duplicates += queue.duplicates()
+            reorderings += queue.reorderings()
+            received_count += sum(len(dequeues) for dequeues in queue.received.values())
         return cls(
-            invented=[received for queue in queues for received in queue.invented()],
+            invented=invented,
             lossy_queues=[queue for queue in queues if queue.has_lost_messages],
-            lost_initial=[message for queue in queues for message in queue.lost_initial()],
-            duplicates=[duplicate for queue in queues for duplicate in queue.duplicates()],
-            reorderings=[reordering for queue in queues for reordering in queue.reorderings()],
+            lost_initial=lost_initial,
+            duplicates=duplicates,
+            reorderings=reorderings,
             acknowledged_count=len(successful_calls(recording, "enqueue")),
-            received_count=sum(len(dequeues) for queue in queues for dequeues in queue.received.values()),
+            received_count=received_count,
         )
 
     @property
