@@ -56,14 +56,8 @@ REGISTRIES = {
 MAX_BROAD_EXCEPTS = 7
 
 SHARED_CLASS_NAMES = {
-    # A fault, and the message that tells a node of it. The third `Disk` is the storage that they affect.
-    "Clock": 2,
-    "Disconnect": 2,
-    "Disk": 3,
-    "Operator": 2,
     # One concept, as two packages see it.
     "AnsweredEarly": 2,
-    "Envelope": 2,
     "Route": 2,
     # One is public, and counterexamples record the name of the other.
     "Log": 2,

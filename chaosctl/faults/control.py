@@ -105,7 +105,7 @@ class Control(Protocol):
         """Undo `fill`."""
 
     def send_control(self, node: str, message: Message) -> None:
-        """Send a node a control message, such as `Clock` or `Disk`, bypassing the network."""
+        """Send a node a control message, such as `SetClock` or `ImpairDisk`, bypassing the network."""
 
     def arm(self, node: str, point: ArmedPoint) -> None:
         """Tell a node to crash, stall or report when it reaches a named step in its code. This outlasts restarts."""

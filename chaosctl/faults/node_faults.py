@@ -38,9 +38,9 @@ from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve_target
 from chaosctl.faults.wording import LifelineNotes, Names, is_or_are, name_nodes
-from chaosctl.node import messages
 from chaosctl.node.file_points import describe_point, torn_file
 from chaosctl.node.host import MAX_LOST_SYNCS, Damage, FileDamage
+from chaosctl.node.messages import DisconnectDatabase, ImpairDisk, OperatorCommand, SetClock
 from chaosctl.node.pattern import MESSAGE_BROKER, node_of
 from chaosctl.support.text import plural
 from chaosctl.support.units import to_ns
@@ -387,7 +387,7 @@ class Clock(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
-            nodes.impair(node, occurrence, messages.Clock(offset=self.offset, rate=1.0 + self.drift))
+            nodes.impair(node, occurrence, SetClock(offset=self.offset, rate=1.0 + self.drift))
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
@@ -465,9 +465,9 @@ class Disk(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         message_by_mode = {
-            "slow": messages.Disk(slow=self.sync),
-            "fsync-error": messages.Disk(fsync_error=True),
-            "full": messages.Disk(full=True),
+            "slow": ImpairDisk(slow=self.sync),
+            "fsync-error": ImpairDisk(fsync_error=True),
+            "full": ImpairDisk(full=True),
         }
         for node in occurrence.targets:
             if node in nodes.control.servers:
@@ -481,7 +481,7 @@ class Disk(NodeFault):
             if node in nodes.control.servers:
                 nodes.free(node, occurrence)
             else:
-                nodes.repair(node, occurrence, messages.Disk(heal=True))
+                nodes.repair(node, occurrence, ImpairDisk(heal=True))
                 nodes.revive(node)
 
     def clause(self, hit: Hit, names: Names) -> str:
@@ -505,11 +505,11 @@ class Disconnect(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for server in occurrence.targets:
-            nodes.impair(node_of(server), occurrence, messages.Disconnect())
+            nodes.impair(node_of(server), occurrence, DisconnectDatabase())
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for server in occurrence.targets:
-            nodes.repair(node_of(server), occurrence, messages.Disconnect(heal=True))
+            nodes.repair(node_of(server), occurrence, DisconnectDatabase(heal=True))
 
     def clause(self, hit: Hit, names: Names) -> str:
         lose_their = "loses its" if len(hit.targets) == 1 else "lose their"
@@ -558,7 +558,7 @@ class Operator(NodeFault):
             # calls `end_at` when that is over.
             if control.administrator is None:
                 occurrence.affected.add(node)
-                control.send_control(node, messages.Operator(command=self.command, arguments=self.arguments))
+                control.send_control(node, OperatorCommand(command=self.command, arguments=self.arguments))
             elif control.administrator.begin(self.command, node, partial(end_at, node)):
                 occurrence.affected.add(node)
                 occurrence.running_actions.add(node)

@@ -20,7 +20,7 @@ import msgspec
 
 from chaosctl.faults.control import Control, DiskAfterCrash
 from chaosctl.faults.occurrence import Occurrence
-from chaosctl.node.messages import Clock, Disconnect, Disk, Message
+from chaosctl.node.messages import DisconnectDatabase, ImpairDisk, Message, SetClock
 from chaosctl.support.units import NS_PER_S, to_ns
 
 _DISK_SEVERITY = get_args(DiskAfterCrash)
@@ -90,7 +90,7 @@ class Nodes:
         clock = self._clocks[node]
         drifted = clock.drifted_at(self.control.now_ns())
         if drifted:
-            self.control.send_control(node, Clock(offset=clock.offset, rate=clock.rate, drifted=drifted))
+            self.control.send_control(node, SetClock(offset=clock.offset, rate=clock.rate, drifted=drifted))
         self._resend_impairments(node)
 
     def pause(self, node: str, occurrence: Occurrence) -> None:
@@ -127,10 +127,10 @@ class Nodes:
 
     # Impairments, which a node applies to itself when it gets a control message.
 
-    def impair(self, node: str, occurrence: Occurrence, message: Clock | Disk | Disconnect) -> None:
+    def impair(self, node: str, occurrence: Occurrence, message: SetClock | ImpairDisk | DisconnectDatabase) -> None:
         """Send a control message that stays in force until repaired. Clocks combine; otherwise the latest wins."""
         self._impairments[node, type(message)].append(_Impairment(occurrence, message))
-        if isinstance(message, Clock):
+        if isinstance(message, SetClock):
             self._update_clock(node)
             message = self._clocks[node].message()
         # A node that is down or paused gets the message later, from `_resend_impairments`.
@@ -139,16 +139,16 @@ class Nodes:
 
     def disk_affected(self, node: str) -> None:
         """Count a node as affected by the disk fault that is in force."""
-        if impairments := self._impairments[node, Disk]:
+        if impairments := self._impairments[node, ImpairDisk]:
             impairments[-1].occurrence.affected.add(node)
 
     def clock_affected(self, node: str, offset_ns: int) -> None:
         """Count a node as affected by the clock faults that are in force, if it runs with their offset."""
         if offset_ns == to_ns(self._clocks[node].offset) and not self._pauses[node]:
-            for impairment in self._impairments[node, Clock]:
+            for impairment in self._impairments[node, SetClock]:
                 impairment.occurrence.affected.add(node)
 
-    def repair(self, node: str, occurrence: Occurrence, reset: Disk | Disconnect) -> None:
+    def repair(self, node: str, occurrence: Occurrence, reset: ImpairDisk | DisconnectDatabase) -> None:
         """Undo `impair`: send `reset`, then the latest message of that type that is still in force."""
         remaining = self._remove_impairment(node, occurrence, type(reset))
         if not (remaining and self.control.has_adapters):  # An adapter would release the syncs that it holds.
@@ -158,7 +158,7 @@ class Nodes:
 
     def repair_clock(self, node: str, occurrence: Occurrence) -> None:
         """Undo `impair` with a single message. A reset in between would make the clock jump twice."""
-        self._remove_impairment(node, occurrence, Clock)
+        self._remove_impairment(node, occurrence, SetClock)
         self._update_clock(node)
         self.control.send_control(node, self._clocks[node].message())
 
@@ -169,7 +169,7 @@ class Nodes:
         return remaining
 
     def _update_clock(self, node: str) -> None:
-        faults = [message for _, message in self._impairments[node, Clock] if isinstance(message, Clock)]
+        faults = [message for _, message in self._impairments[node, SetClock] if isinstance(message, SetClock)]
         self._clocks[node].replace_faults(faults, self.control.now_ns())
         self.control.set_wall_clock(node, to_ns(self._clocks[node].offset))
 
@@ -178,7 +178,7 @@ class Nodes:
         for (impaired_node, message_type), impairments in self._impairments.items():
             if impaired_node == node and impairments and node in self.control.live():
                 latest = impairments[-1]
-                message = self._clocks[node].message() if message_type is Clock else latest.message
+                message = self._clocks[node].message() if message_type is SetClock else latest.message
                 self._send_impairment(node, latest.occurrence, message)
 
     def _send_impairment(self, node: str, occurrence: Occurrence, message: Message) -> None:
@@ -220,7 +220,7 @@ class _MachineClock(msgspec.Struct):
     """Seconds that the clock had gained at `since_ns`, without the offset."""
     since_ns: int = 0
 
-    def replace_faults(self, faults: list[Clock], now_ns: int) -> None:
+    def replace_faults(self, faults: list[SetClock], now_ns: int) -> None:
         self.drifted = self.drifted_at(now_ns)
         self.since_ns = now_ns
         self.offset = sum(fault.offset for fault in faults)
@@ -230,5 +230,5 @@ class _MachineClock(msgspec.Struct):
         """Return the seconds gained by `now_ns`; negative if the clock is behind."""
         return self.drifted + (now_ns - self.since_ns) / NS_PER_S * (self.rate - 1.0)
 
-    def message(self) -> Clock:
-        return Clock(offset=self.offset, rate=self.rate)
+    def message(self) -> SetClock:
+        return SetClock(offset=self.offset, rate=self.rate)

@@ -38,7 +38,7 @@ from chaosctl.node.messages import CONTROL_MESSAGES, RUNNER, Error, ErrorCode, I
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.node.wire import (
     CommonFields,
-    Envelope,
+    DecodedLine,
     RawEnvelope,
     decode_common_fields,
     decode_raw_envelope,
@@ -249,7 +249,7 @@ class HandlerMethod(NamedTuple):
 class HandlerTable(NamedTuple):
     """The messages that a set of roles accepts."""
 
-    decode: Callable[[bytes], Envelope]
+    decode: Callable[[bytes], DecodedLine]
     """Decodes a line whose message these roles, or the node itself, can handle."""
     tags: frozenset[str]
     """The `type` strings that `decode` knows."""

@@ -83,17 +83,17 @@ class Error(Message):
 
 
 # Control messages, by which the runner injects faults and ends them. Some go to an *adapter*, which runs beside a real
-# program and looks like a node to the runner.
+# program and looks like a node to the runner. A message that injects one kind of fault has that kind as its `type`.
 
 
-class Operator(Message):
+class OperatorCommand(Message, tag="operator"):
     """From the runner: an administrator's command, such as the promotion of a standby."""
 
     command: str
     arguments: dict[str, str] = {}
 
 
-class Clock(Message):
+class SetClock(Message, tag="clock"):
     """From the runner: set the rate and the offset (s) of the node's clock.
 
     A restart must not repair a clock. So the runner tells a restarted node in `drifted` how many seconds its clock had
@@ -105,7 +105,7 @@ class Clock(Message):
     drifted: float | None = None
 
 
-class Disk(Message):
+class ImpairDisk(Message, tag="disk"):
     """From the runner: make syncs take `slow` seconds longer, or fail. `heal` ends all disk faults."""
 
     slow: float | None = None
@@ -114,7 +114,7 @@ class Disk(Message):
     heal: bool = False
 
 
-class Disconnect(Message):
+class DisconnectDatabase(Message, tag="disconnect"):
     """From the runner: break the connections to the database server, or allow new ones if `heal` is set."""
 
     heal: bool = False
@@ -154,7 +154,7 @@ class Disarm(Message):
     """From the runner: disarm all points, because the workload has ended."""
 
 
-CONTROL_MESSAGES = (Operator, Clock, Disk, Disconnect, Arm, Disarm)
+CONTROL_MESSAGES = (OperatorCommand, SetClock, ImpairDisk, DisconnectDatabase, Arm, Disarm)
 """The messages that only the runner may send to the node of a pattern. The others are for adapters."""
 
 

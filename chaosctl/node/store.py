@@ -19,7 +19,7 @@ from contextvars import ContextVar
 from typing import Any, Protocol
 
 from chaosctl.node.host import Host
-from chaosctl.node.messages import Disk
+from chaosctl.node.messages import ImpairDisk
 from chaosctl.node.points import Point, PointTracker
 from chaosctl.node.scheduler import WaitQueue
 from chaosctl.node.wire import encode, value_decoder
@@ -104,7 +104,7 @@ class NodeStore:
         elif self._committing_batch is not None:
             await self._committing_batch.waiters.park()
 
-    def set_fault(self, disk: Disk) -> None:
+    def set_fault(self, disk: ImpairDisk) -> None:
         """Start or end a disk fault."""
         if disk.heal:
             self._fault_delay_s = 0.0

@@ -106,7 +106,7 @@ def _type_field(message_class: type[Message]) -> bytes:
 # Decoding a line whose type is one of those that the node expects.
 
 
-class Envelope(Protocol):
+class DecodedLine(Protocol):
     """A decoded line, without the fields that a node does not need."""
 
     src: str
@@ -114,7 +114,7 @@ class Envelope(Protocol):
     id: int
 
 
-def envelope_decoder(message_classes: tuple[type[Message], ...]) -> Callable[[bytes], Envelope]:
+def envelope_decoder(message_classes: tuple[type[Message], ...]) -> Callable[[bytes], DecodedLine]:
     """Return a function that decodes a line with one of these bodies. For any other, it raises msgspec.DecodeError."""
     body_type: Any = Union[message_classes]  # noqa: UP007 - a tuple of types
     envelope_class = msgspec.defstruct("AnyEnvelope", [("src", str), ("body", body_type), ("id", int, 0)])

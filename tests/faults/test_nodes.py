@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from chaosctl.node.messages import Clock, Disconnect, Disk, Message, Operator
+from chaosctl.node.messages import DisconnectDatabase, ImpairDisk, Message, OperatorCommand, SetClock
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 CRASH = {"kind": "crash", "target": "n1"}
@@ -102,7 +102,7 @@ def test_overlapping_pauses_resume_when_the_last_ends() -> None:
 def test_operator_command_goes_once_to_each_running_node() -> None:
     command = {"kind": "operator", "target": "all", "command": "promote", "arguments": {"to": "n2"}, "at": "1s"}
     run = FakeRun(CRASH, command, nodes=3)
-    body = Operator(command="promote", arguments={"to": "n2"})
+    body = OperatorCommand(command="promote", arguments={"to": "n2"})
     assert run.at(1).calls[1:] == [(1, "send", "n2", body), (1, "send", "n3", body)]
     assert run.history("operator") == [(1, "applied"), (1, "healed")]
     assert affected_counts(run) == {"operator": 2}
@@ -113,8 +113,8 @@ def test_operator_command_goes_once_to_each_running_node() -> None:
 
 def test_clock_is_reset_when_the_fault_ends() -> None:
     run = FakeRun({**CLOCK, "offset": "-5s", "drift": 0.1, "duration": "2s"}).end()
-    wrong = Clock(offset=-5.0, rate=1.1)
-    right = Clock(offset=0.0, rate=1.0)
+    wrong = SetClock(offset=-5.0, rate=1.1)
+    right = SetClock(offset=0.0, rate=1.0)
     assert run.calls == [(0, "send", "n2", wrong), (2, "send", "n2", right)]
 
 
@@ -132,7 +132,7 @@ def test_clock_offsets_add_and_rates_multiply() -> None:
 def test_restarted_node_keeps_the_offset_of_an_earlier_drift() -> None:
     run = FakeRun({**CLOCK, "drift": 0.5, "duration": "2s"}, {**CLOCK, "drift": -0.5, "at": "4s", "duration": "1s"})
     run.at(5.5).control.start("n2")
-    assert run.calls[-1] == (5.5, "send", "n2", Clock(offset=0, rate=1, drifted=0.5))
+    assert run.calls[-1] == (5.5, "send", "n2", SetClock(offset=0, rate=1, drifted=0.5))
 
 
 def test_clock_fault_survives_a_crash() -> None:
@@ -170,7 +170,7 @@ def test_pause_does_not_survive_an_exit() -> None:
 )
 def test_disk_fault_is_applied_and_reverted(keys: dict[str, str], body: dict[str, Any]) -> None:
     run = FakeRun({"kind": "disk", "target": "n3", "duration": "1s", **keys}).end()
-    assert control_messages(run) == [Disk(**body), Disk(heal=True)]
+    assert control_messages(run) == [ImpairDisk(**body), ImpairDisk(heal=True)]
 
 
 def test_node_that_exited_restarts_when_the_disk_fault_ends() -> None:
@@ -197,7 +197,7 @@ def test_disk_fault_reaches_a_paused_node_when_it_resumes() -> None:
 
 def test_disk_fault_within_a_pause_has_no_effect() -> None:
     run = FakeRun(PAUSE_OF_N3, {**SYNC_ERROR_OF_N3, "duration": "1s"}).end()
-    assert control_messages(run) == [Disk(heal=True)]
+    assert control_messages(run) == [ImpairDisk(heal=True)]
     assert affected_counts(run) == {"frozen": 1, "failing": 0}
 
 
@@ -212,7 +212,7 @@ def test_server_disk_stays_full_until_the_last_fault_ends() -> None:
 def test_node_is_notified_when_a_disconnect_starts_and_ends() -> None:
     run = FakeRun({"kind": "disconnect", "target": "n2-db", "duration": "2s"}, servers=("n2-db",)).end()
     assert [call[1:3] for call in run.calls] == [("send", "n2"), ("send", "n2")]
-    assert control_messages(run) == [Disconnect(), Disconnect(heal=True)]
+    assert control_messages(run) == [DisconnectDatabase(), DisconnectDatabase(heal=True)]
 
 
 @pytest.mark.parametrize("syncs", [False, True])
@@ -227,4 +227,4 @@ def test_a_slow_disk_affects_a_real_program_only_if_it_syncs(syncs):
         run.control.call_at(2_500_000_000, lambda: run.schedule.saw_disk_effect("n1"))
     run.end()
     assert {row.name: row.touched for row in run.rows if row.phase == "healed"} == {"long": 0, "short": syncs}
-    assert control_messages(run) == [Disk(slow=9), Disk(slow=1), Disk(slow=9), Disk(heal=True)]
+    assert control_messages(run) == [ImpairDisk(slow=9), ImpairDisk(slow=1), ImpairDisk(slow=9), ImpairDisk(heal=True)]

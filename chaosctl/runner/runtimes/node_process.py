@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 
 import trio
 
-from chaosctl.node.host import MAX_LOST_SYNCS, Disk, Settings, run_time_ns
+from chaosctl.node.host import MAX_LOST_SYNCS, Settings, Storage, run_time_ns
 from chaosctl.node.incarnation import Backends
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
@@ -88,7 +88,7 @@ class StdioHost:
     """
 
     def __init__(self, settings: Settings, directory: Path) -> None:
-        self.disk: Disk = SqliteDisk(directory, settings.slowdown)
+        self.disk: Storage = SqliteDisk(directory, settings.slowdown)
         self.stdout = Stdout(STDOUT)
         self.scheduler = TrioScheduler(settings.slowdown)
         self.is_drained = self.stdout.is_drained
@@ -267,7 +267,7 @@ class PointCounters:
 
 
 class SqliteDisk:
-    """Implements `node.host.Disk` with `store.sqlite` in `directory`.
+    """Implements `node.host.Storage` with `store.sqlite` in `directory`.
 
     A node keeps its writes in memory until it *syncs* them. Only then do they reach SQLite, so SIGKILL loses exactly
     what a power cut would. SQLite itself calls no fsync, because SIGKILL loses nothing that the kernel has.

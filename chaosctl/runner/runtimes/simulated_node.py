@@ -286,7 +286,7 @@ class MemoryDisk:
 
 
 class _TimedDisk:
-    """Implements `node.host.Disk`: adds the duration of commits to a MemoryDisk."""
+    """Implements `node.host.Storage`: adds the duration of commits to a MemoryDisk."""
 
     def __init__(self, host: SimulatedHost, disk: MemoryDisk) -> None:
         self._host = host

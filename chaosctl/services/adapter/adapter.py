@@ -35,7 +35,7 @@ import msgspec
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT, TERMINATED
 from chaosctl.node.file_points import STOP
 from chaosctl.node.host import ArmedPoint, FileDamage, Settings, read_settings
-from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, Disk, ErrorCode
+from chaosctl.node.messages import HTTP_STATUS, NO_CONNECTION, RUNNER, Act, ErrorCode, ImpairDisk
 from chaosctl.services.adapter.actions import Actions
 from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.adapter.driver import Instructions, NotReady, SystemDriver
@@ -224,7 +224,7 @@ def _serve(disk: SlowDisk, disk_errors: DiskErrors, files: FileWatcher, actions:
             case "tunnel":
                 threading.Thread(target=driver.system.tunnel, args=[message["body"]["path"]], daemon=True).start()
             case "disk":
-                fault = msgspec.convert(message["body"], Disk)
+                fault = msgspec.convert(message["body"], ImpairDisk)
                 disk.set_delay(fault.slow or 0.0)
                 disk_errors.set_fault(fault)
             case "arm":

@@ -21,7 +21,7 @@ import stat
 from collections.abc import Callable
 from pathlib import Path
 
-from chaosctl.node.messages import Disk
+from chaosctl.node.messages import ImpairDisk
 from chaosctl.services.linux.call_filter import INT_MASK, SystemCall, answer, feign_success
 from chaosctl.services.linux.slow_disk import SYNC_FLAGS, SYNCS, WRITES, waits_for_disk
 from chaosctl.support.capabilities import access_to_process
@@ -47,7 +47,7 @@ class DiskErrors:
         # For each path, what identifies its last failed sync (see `_repeats_failed_sync`). A write removes the entry.
         self._failed_syncs: dict[str, tuple[int, ...]] = {}
 
-    def set_fault(self, fault: Disk) -> None:
+    def set_fault(self, fault: ImpairDisk) -> None:
         self._has_reported = False
         self._failed_syncs = {}
         if fault.fsync_error:

@@ -12,14 +12,14 @@ pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_filter(), reason
 FAILING_DISK = """
 import subprocess, sys
 from pathlib import Path
-from chaosctl.node.messages import Disk
+from chaosctl.node.messages import ImpairDisk
 from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.linux.disk_errors import FAILING_CALLS, DiskErrors
 from chaosctl.services.linux.slow_disk import SlowDisk
 
 errors = DiskErrors(Path("data"), lambda: print("effect", flush=True))
 dispatcher = CallDispatcher(sys.exit, disk=SlowDisk(FAILING_CALLS, print), interceptors=[errors])
-errors.set_fault(Disk(**{sys.argv[1]: True}))
+errors.set_fault(ImpairDisk(**{sys.argv[1]: True}))
 dispatcher.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", *sys.argv[2:]])).wait()
 """
 
