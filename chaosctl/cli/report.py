@@ -62,7 +62,7 @@ def report(
     if [as_json, as_csv, as_markdown, as_transcript, as_files].count(True) > 1:
         raise BadInput("choose one of --json, --csv, --markdown, --transcript, or files (--html, --junit).")
     if (start or end) and not as_transcript:
-        raise BadInput("--from and --to need --transcript.")
+        raise BadInput("--from and --to need --transcript, because the other reports always cover the whole run.")
 
     names = runs or []
     if as_files:
