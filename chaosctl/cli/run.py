@@ -6,7 +6,7 @@ but Ctrl-C does. With --baseline, each experiment is also compared with its save
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -120,10 +120,8 @@ def run(
             finishers = stack.enter_context(runs)
             baselines = _prepare_baselines(names, overrides, read=baseline, save=save_baseline)
         else:
-            plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate)
+            plans = load_plans(names, seed=seed, overrides=overrides, simulate=simulate, has_baseline=baseline)
             _require_slowdown_possible(plans, slowdown, simulate=simulate)
-            if baseline:
-                plans = [_with_baseline_option(plan) for plan in plans]
             if not has_several:
                 printer.longer_command = _explore_command(names[0], overrides, results)
             # A missing baseline must be reported before anything runs.
@@ -279,17 +277,6 @@ class _RunPrinter:
             counts += f", {unfinished} not finished"
         last = Text(f"{count_text(total, 'experiment')}: {counts}.", style="bold")
         full.standard_console().print("", *self.surprises, last, sep="\n", soft_wrap=True)
-
-
-def _with_baseline_option(plan: Plan) -> Plan:
-    """Return the plan with --baseline in its origin, which records the file and the options of a run.
-
-    Reports look at the newest run of each origin. So a later run without --baseline, which says nothing about a
-    regression, cannot hide this run.
-    """
-    if plan.origin is None:
-        return plan
-    return replace(plan, origin=plan.origin.with_option("--baseline"))
 
 
 def _compare_with_baseline(folder: Path, saved: "SavedBaseline", results: Path) -> ExitCode:

@@ -68,8 +68,8 @@ def runs_on_cluster(
 
     def wait(wait_for_folder: Callable[[], Path], file: Path) -> SavedRun:
         folder = wait_for_folder()
-        origin = origin_of_run(file, seed=seed, overrides=overrides, simulate=False)
-        write_origin(folder, origin.with_option("--baseline") if has_baseline else origin)
+        origin = origin_of_run(file, seed=seed, overrides=overrides, simulate=False, has_baseline=has_baseline)
+        write_origin(folder, origin)
         verdict, _metrics = read_results(folder)
         return SavedRun(folder, ExitCode(verdict.exit_code) if verdict else ExitCode.RUN_ERROR, interrupted=False)
 
