@@ -7,7 +7,6 @@ Sweeps, explorations, baselines and comparisons are made of such jobs. There are
 - `ProcessRunner` runs a real system. A seed cannot reproduce such a run, so its folder is always kept.
 """
 
-import re
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
@@ -144,10 +143,7 @@ class SeedResult(msgspec.Struct, kw_only=True):
 
     @classmethod
     def of_error(cls, seed: int, error: RunError) -> Self:
-        # Equal errors should get equal causes. But the message often quotes a node's stderr, whose ports and times
-        # differ with each run. So every number becomes 0.
-        cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
-        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=cause)
+        return cls(seed=seed, verdict=RUN_ERROR_VERDICT, as_expected=False, why=str(error), cause=error.cause)
 
 
 def median_upper_bound(key: str, results: Iterable[SeedResult]) -> float:

@@ -86,7 +86,7 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
     traceback_file = _save_traceback(error, folder)
     request = "If your code is right, please" if user_files else "Please"
     with_file = f", with {traceback_file}" if traceback_file else ""
-    return RunError(f"{blame(error)}. {request} report it{with_file}.")
+    return RunError(f"{blame(error)}. {request} report it{with_file}.", cause=blame(error))
 
 
 def blame(error: BaseException) -> str:

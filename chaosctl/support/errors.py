@@ -120,7 +120,15 @@ class NeedsSetting(BadInput):
 
 
 class RunError(ChaosctlError):
-    """The run could not be completed, for example because a node did not start or the disk is full."""
+    """The run could not be completed, for example because a node did not start or the disk is full.
+
+    Sweeps group their seeds by `cause`, which defaults to the message. Give one if the message has details that differ
+    between runs with the same error, such as a time, a folder or a log.
+    """
+
+    def __init__(self, message: str, *, cause: str = "") -> None:
+        super().__init__(message)
+        self.cause = cause or message
 
 
 class UserCodeError(RunError):

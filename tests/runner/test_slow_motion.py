@@ -14,6 +14,7 @@ from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.cli import running
 from chaosctl.runner import slow_motion
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
+from chaosctl.runner.planning import load_plans
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes import cpu_probe, delays
@@ -254,3 +255,8 @@ def test_stalls_are_recorded_with_their_cause(cpu_ms, sync_ms, blamed, delays_ms
     [event] = [call.kwargs for call in journal.event.call_args_list]
     assert event["process"] == blamed
     assert (event["delays"], event["slowdown_needed"]) == (tuple(map(stall, delays_ms)), slowdown)
+
+
+def test_a_run_that_starts_again_with_a_setting_keeps_the_options_of_its_command():
+    (plan,) = load_plans(["single/crash"], seed=1, overrides=[], simulate=False, has_baseline=True)
+    assert plan.with_override("workload.rate=10").origin.options == ("--seed 1", "--baseline")

@@ -117,7 +117,7 @@ class RunFolder:
             if not isinstance(error, UserCodeError):  # Otherwise each node's stderr would only repeat the error.
                 lines += self._quote_failed_nodes(status)
             lines.append(f"the incomplete run is in {self.path}")
-            raise RunError("\n".join(lines)) from error
+            raise RunError("\n".join(lines), cause=error.cause) from error
 
     def _run_json(self, status: RunStatus) -> dict[str, object]:
         info = self.plan.describe_run(status.load_end_ns, status.end_ns, is_simulated=self.is_simulated)

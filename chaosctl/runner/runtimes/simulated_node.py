@@ -182,7 +182,7 @@ class SimulatedHost:
         try:
             self.scheduler.run()
         except Livelock as livelock:
-            self.clock.end_by_limit(f"{self._machine.name}: {livelock}")
+            self.clock.end_by_limit("livelock", f"{self._machine.name}: {livelock}")
         except (Exception, SystemExit) as bug:
             self._machine.stderr.append("".join(traceback.format_exception(bug)) + f"{blame(bug)}\n")
             self.end(FAILED_STATUS)

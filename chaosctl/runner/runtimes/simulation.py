@@ -56,8 +56,9 @@ def run_simulated(
 
     runner = Stepper(lambda timer: clock.call_at(clock.now_ns + to_ns(timer.seconds), timer.fire))
     runner.spawn(copy_context(), run_main)
+    end_run = partial(clock.end_by_limit, "long computation")
     # The watchdog measures progress by both the time and `steps`, because `steps` restarts at 0 when time advances.
-    watchdog = stop_busy_loops(lambda: (clock.now_ns, clock.steps), clock.end_by_limit, is_interrupted)
+    watchdog = stop_busy_loops(lambda: (clock.now_ns, clock.steps), end_run, is_interrupted)
     with GUARD, watchdog, suppress(BusyLoop), closing(simulation), closing(runner):
         clock.run(runner)
     if clock.limit is not None:

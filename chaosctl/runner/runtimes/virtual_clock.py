@@ -109,12 +109,17 @@ class VirtualClock:
                     self._advance_to(time_ns)
                 event.action()
             else:
-                self.end_by_limit(f"deadlock at {self._time_text()}: every task waits, but no event is left")
+                self.end_by_limit(
+                    "deadlock", f"deadlock at {self._time_text()}: every task waits, but no event is left"
+                )
         raise self.limit
 
-    def end_by_limit(self, reason: str) -> None:
-        """End the run after the current event. Raising here would let the code of a node catch the error."""
-        self.limit = self.limit or SimulationLimitError(f"chaosctl ended the simulation: {reason}")
+    def end_by_limit(self, cause: str, reason: str) -> None:
+        """End the run after the current event. Raising here would let the code of a node catch the error.
+
+        `cause` names the limit (see `RunError`), and `reason` tells the user how the run has reached it.
+        """
+        self.limit = self.limit or SimulationLimitError(f"chaosctl ended the simulation: {reason}", cause=cause)
 
     def _advance_to(self, time_ns: int) -> None:
         if self._is_interrupted():
@@ -126,19 +131,21 @@ class VirtualClock:
 
     def _end_for_busy_loop(self) -> None:
         self.end_by_limit(
-            f"{MAX_STEPS_PER_INSTANT:,} steps at {self._time_text()}, but time does not pass: a task never waits"
+            "busy loop",
+            f"{MAX_STEPS_PER_INSTANT:,} steps at {self._time_text()}, but time does not pass: a task never waits",
         )
 
     def _end_for_backlog(self) -> None:
         self.end_by_limit(
-            f"{MAX_PENDING_EVENTS:,} events wait at {self._time_text()}: each message causes more messages"
+            "backlog", f"{MAX_PENDING_EVENTS:,} events wait at {self._time_text()}: each message causes more messages"
         )
 
     def _end_for_flood(self) -> None:
         rate = NS_PER_S // self._ns_per_event
         self.end_by_limit(
+            "flood",
             f"{self._event_count:,} events by {self._time_text()}, "
-            f"more than {rate:,} per second: nodes never stop sending"
+            f"more than {rate:,} per second: nodes never stop sending",
         )
 
     def _time_text(self) -> str:

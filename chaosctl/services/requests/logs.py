@@ -78,13 +78,14 @@ async def quoting_logs(possible_causes: Callable[[], list[str]]) -> AsyncIterato
         error: BaseException = errors
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
+        assert isinstance(error, RunError), "a group with any other error was raised again"
         text = str(error)
         if isinstance(error, FailsWithoutFault):
             await trio.sleep(LOG_DELAY_S)
             text = _with_lines(text, error.mark.lines() if error.mark else [])
         elif not possible_causes():
             raise
-        raise RunError("\n".join([text, *possible_causes()])) from None
+        raise RunError("\n".join([text, *possible_causes()]), cause=error.cause) from None
 
 
 def _with_lines(problem: str, lines: list[str]) -> str:

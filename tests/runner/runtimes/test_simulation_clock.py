@@ -135,6 +135,29 @@ def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.Mon
         run_simulated(ANY_SEED, main)
 
 
+def test_a_limit_has_one_cause_whenever_a_run_reaches_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(virtual_clock, "MAX_PENDING_EVENTS", 10)
+
+    def error_of(time_ns: int, timer_count: int) -> SimulationLimitError:
+        async def main(simulation: Simulation) -> None:
+            await simulation.sleep_until(time_ns)
+            for _ in range(timer_count):
+                simulation.call_at(time_ns + MS, lambda: None)
+            await simulation.sleep_until(time_ns + 2 * MS)
+
+        with pytest.raises(SimulationLimitError) as raised:
+            run_simulated(ANY_SEED, main)
+        return raised.value
+
+    early_backlog = error_of(MS, timer_count=20)
+    late_backlog = error_of(900 * MS, timer_count=20)
+    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 5)
+    busy_loop = error_of(MS, timer_count=8)
+
+    assert str(early_backlog) != str(late_backlog)
+    assert early_backlog.cause == late_backlog.cause != busy_loop.cause
+
+
 def test_an_exception_in_an_event_propagates_unwrapped() -> None:
     async def main(simulation: Simulation) -> None:
         simulation.call_at(MS, lambda: 1 // 0)
