@@ -7,7 +7,7 @@ A sweep runs one experiment with many seeds, and logs each result. Most tests ru
 import pytest
 
 from chaosctl.experiment.load import load
-from chaosctl.reports.searches.sweep_text import metric_rows
+from chaosctl.reports.searches.sweep_text import metric_rows, seed_lines
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
@@ -245,6 +245,22 @@ def test_unknown_seeds_are_grouped_by_cause(passing_experiment):
     ]
     groups = as_document(sweep_with(passing_experiment, *results), {})["unknown"]
     assert [(group["count"], group["seeds"]) for group in groups] == [(2, [0, 1]), (1, [2]), (1, [3])]
+
+
+def test_errors_with_one_cause_are_shown_once_with_the_log_of_the_first(passing_experiment):
+    errors = [
+        RunError("n1 ended\nn1: cannot bind 4001", cause="n1 ended"),
+        RunError("n1 ended\nn1: cannot bind 4002", cause="n1 ended"),
+        RunError("the disk is full"),
+    ]
+    results = [SeedResult.of_error(seed, error) for seed, error in enumerate(errors)]
+    lines = seed_lines(as_document(sweep_with(passing_experiment, *results), {}), width=80)
+    assert [line.strip() for line in lines if line] == [
+        "seeds that could not be run: 3",
+        "2  n1 ended  (seed 0)",
+        "n1: cannot bind 4001",
+        "1  the disk is full  (seed 2)",
+    ]
 
 
 SERVICE = """name = "real"

@@ -46,6 +46,9 @@ NARROW_QUANTILES = ("min", "median", "max")
 MAX_REASONS = 8
 """How many groups of unknown seeds, or of run errors, the text lists."""
 
+MAX_LOG_LINES = 12
+"""How many lines the text quotes below a run error. It keeps the last ones, where a traceback has its message."""
+
 MAX_SEEDS = 10
 """How many seeds the text names for each group."""
 
@@ -198,10 +201,14 @@ def _reason_lines(title: str, reasons: list[SeedGroup], width: int) -> Iterator[
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
     for reason in reasons[:MAX_REASONS]:
         first = reason["fault"] or f"seed {reason['seeds'][0]}"
-        text = printable(f"{reason['why']}  ({first})")  # Not shortened: it ends with advice.
-        yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=10 * " ")
+        indent = 10 * " "
+        problem, *log_lines = reason["why"].split("\n")  # A run error quotes the logs of nodes below its first line.
+        text = printable(f"{problem}  ({first})")
+        yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=indent)
+        for line in log_lines[-MAX_LOG_LINES:]:
+            yield indent + printable(line)
         if reason["run"]:
-            yield f"          chaosctl report {shell_argument(reason['run'])}"
+            yield f"{indent}chaosctl report {shell_argument(reason['run'])}"
     if len(reasons) > MAX_REASONS:
         yield f"          and {len(reasons) - MAX_REASONS} more reasons: --json has them all"
 
