@@ -16,7 +16,7 @@ class NodeLoss(Enum):
     TAKEOVER = auto()
     """Nobody is served until another node leads, which takes 50 to 600 ms."""
     OUTAGE = auto()
-    """Nobody is served until the node is back."""
+    """Nobody is served until the node is back, not even with a read. So the downtime equals the node's absence."""
     SERVES_ALONE = auto()
     """Its crash is an outage, but in a partition the node still serves its own clients."""
     HALF_SERVED = auto()
