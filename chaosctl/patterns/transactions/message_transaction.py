@@ -297,7 +297,8 @@ class ResourceManager(Role["MessageTransactionOptions"]):
 
     async def commit_locally(self, forward: Forward, legs_by_node: dict[str, Effects]) -> None:
         """Step 3, the local transaction: change the accounts and save a commit, unless an outcome is saved."""
-        async with self.database.transaction("local") as transaction:
+        # A transfer within one shard produces no message, so a fault that aims at the producer must not hit it.
+        async with self.database.transaction("local" if len(legs_by_node) > 1 else "one-shard") as transaction:
             if await transaction.get(f"outcome/{forward.gid}", LocalOutcome) is not None:
                 return  # The request came twice, or a check came first.
             await accounts.apply_effects(transaction, legs_by_node[self.node_id])

@@ -153,7 +153,8 @@ class ResourceManager(Role[OutboxOptions]):
         """Change the accounts and save the message in one transaction. Return the answer to the client."""
         own_step, *later_steps = forward.steps
         legs = {account: change for step in forward.steps for account, change in step.items()}
-        async with self.database.transaction("local") as transaction:
+        # A transfer within one shard produces no message, so a fault that aims at the producer must not hit it.
+        async with self.database.transaction("local" if later_steps else "one-shard") as transaction:
             answer: Answer | None = await transaction.get(f"done/{forward.gid}", Answer)
             if answer is not None:
                 return answer  # The request came twice.
