@@ -165,9 +165,13 @@ def _correct_kind(faults: list[Any], number: int, diagnostics: Diagnostics) -> N
         keys = {name: value for name, value in KINDS_WITH_KEYS[word].items() if _written_key(fault, name) not in fault}
         if "restart_after" in fault:
             keys.pop("duration", None)
-        if word == "rolling-restart" and fault.get("target") == "all":
+        removal = ""
+        if word == "rolling-restart" and fault.get("target") != "each":  # Any other target crashes its nodes at once.
             keys["target"] = "each"
-        diagnostics.add_corrected(path, f"{problem} {_write(keys)}.")
+            target_key = _written_key(fault, "target")
+            if fault.pop(target_key, None) is not None:
+                removal = f", in place of your `{target_key}`"
+        diagnostics.add_corrected(path, f"{problem} {_write(keys)}{removal}.")
         fault |= keys
 
 
