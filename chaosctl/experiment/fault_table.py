@@ -37,10 +37,10 @@ class When(TableModel):
     dest: str | None = Field(None, alias="to")
     """Counts only the messages to this receiver. Default: every receiver."""
     node: str | None = None
-    """Counts only the events or points of this node. Default: every node."""
+    """Counts only the events or points of this node or role. Default: every node. But if the `target` of a fault of
+    nodes has the role of the point, only its own passes count."""
     nth: int = Field(1, ge=1)
-    """Which occurrence fires the trigger. For the point `*` and the points of a service, counting begins at the start
-    time of the fault."""
+    """Which occurrence fires the trigger. Counting begins at the fault's `at`, and continues when a node restarts."""
     with_id: bool = False
     """Counts a message of an application only if its transaction has carried the `{id}` of a new request, which leaves
     out polling. Each request has its own count."""

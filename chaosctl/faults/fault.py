@@ -16,7 +16,6 @@ from chaosctl.faults.hit import Hit
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.wording import LifelineNotes, Names
-from chaosctl.node.messages import PointAction
 
 BESIDE_TAKEOVER = 'does not go with until = "takeover". Remove this key.'
 
@@ -31,12 +30,8 @@ class Fault(FaultTable):
     which messages. The schedule adds that effect to the network, and removes it at the end.
     """
 
-    at_point: ClassVar[PointAction] = "report"
-    """What a node does at a point that triggers this fault.
-
-    With "report" it only tells the runner, which applies the fault. With "crash" or "stall" it acts by itself.
-    """
-
+    holds_one_task: ClassVar[bool] = False
+    """Whether it holds only the task at the point of its trigger. It can then hit other tasks while it is active."""
     stops_node_as: ClassVar[Literal["", "down", "paused"]] = ""
     """The state of the targets while the fault is active, if it stops them completely. Otherwise ""."""
     hinders_node: ClassVar[bool] = False

@@ -26,7 +26,7 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     label: str = ""
     """The label of the message that fired the trigger, such as "COMMIT", if the fault hits only that message."""
     point: str = ""
-    """The point at which a node starts the fault by itself, such as "n1/voter.vote:pre#2", or ""."""
+    """The point that fired the trigger, such as "n1/voter.vote:pre", or ""."""
     is_upgrade: bool = False
     """Whether the fault is an operator's action that stops its targets, and starts them with another command."""
     fired_by: str | None = None

@@ -20,7 +20,7 @@ from chaosctl.support.units import END_OF_TIME, to_ns
 FaultPhase = Literal["armed", "applied", "healed", "never"]
 """The state of a fault.
 
-- `armed`: it waits for its trigger, such as a node that reaches a named point in its code.
+- `armed`: its trigger has begun to wait for a point.
 - `applied`: it has started.
 - `healed`: it has ended.
 - `never`: it did not start at all.
@@ -55,7 +55,7 @@ class FaultRow(Hit, kw_only=True):
     advice: str = ""
     """How to start a fault that never started, if that takes more than another time or target."""
     stall_ns: int = 0
-    """In an armed row, for how long the node will stall. It ends the stall by itself, even if the fault has ended."""
+    """In an applied row, for how long a task stalls. It stalls that long even if the fault ends earlier."""
 
     def __post_init__(self) -> None:
         self.kind = self.fault.kind

@@ -12,6 +12,7 @@ Random choices use `control.random` and lists in a fixed order, so the same seed
 """
 
 from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
 
 from chaosctl.experiment.model import is_client
 from chaosctl.experiment.targets import Target, TargetEntry, target_entries, target_names
@@ -24,16 +25,24 @@ TARGET_KEYWORDS = (*LEADER_TARGETS, FOLLOWER, STANDBY, *GENERIC_TARGETS, "rest")
 """The keywords that stand for nodes."""
 
 
-def resolve_target(target: Target, control: Control, taken: Collection[str] = ()) -> list[str]:
+def resolve_target(
+    target: Target, control: Control, taken: Collection[str] = (), preferred: str | None = None
+) -> list[str]:
     """Return the nodes that a target currently stands for, sorted by `sort_nodes`. The list may be empty.
 
-    Random choices, `follower`, `minority`, `majority` and `rest` avoid the nodes in `taken` and those of earlier
-    entries of the target. Raises BadInput for an unknown name.
+    Random choices, `standby` and `rest` avoid the nodes in `taken` and those of the target's other entries. A random
+    choice takes the `preferred` node if it can. Raises BadInput for an unknown name.
     """
-    chosen: set[str] = set()
+    [nodes] = _resolve_together([target_entries(target)], control, taken, preferred)
+    return nodes
+
+
+def possible_targets(target: Target, control: Control, taken: Collection[str] = ()) -> list[str]:
+    """Return all nodes that a target could stand for now, without making its random choices."""
+    nodes: set[str] = set()
     for entry in target_entries(target):
-        chosen |= set(_resolve_entry(entry, control, taken={*taken, *chosen}))
-    return sort_nodes(chosen, control)
+        nodes.update(_choice_of(entry, control, taken).candidates)
+    return sort_nodes(nodes, control)
 
 
 def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) -> list[list[str]]:
@@ -42,12 +51,11 @@ def resolve_groups(groups: Sequence[Sequence[TargetEntry]], control: Control) ->
     Clients are usually on the side of their node. A *client region* has clients but no serving node, so its name is
     put into a group like that of a node. If no group names it, `_side_of_other_clients` chooses its group.
     """
-    resolved: list[list[str]] = []
+    resolved = _resolve_together(groups, control, taken=(), preferred=None)
     named: set[str] = set()
-    for group in groups:
-        nodes = resolve_target(group, control, taken=named)
-        resolved.append(nodes + [region for region in control.client_regions if region in group])
-        named.update(resolved[-1])
+    for group, members in zip(groups, resolved, strict=True):
+        members.extend(region for region in control.client_regions if region in group)
+        named.update(members)
     resolved.append([node for node in control.nodes if node not in named])
 
     unnamed_regions = [region for region in control.client_regions if region not in named]
@@ -141,16 +149,13 @@ def sort_nodes(nodes: Collection[str], control: Control) -> list[str]:
 def name_matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     """Return a predicate for the senders or receivers that `name` stands for. None matches all.
 
-    Leaders and followers are looked up on every call. Any other name is resolved now, so "random" keeps its choice.
+    Leaders, followers and the standby are looked up on every call. Any other name is resolved now, so "random" keeps
+    its choice.
     """
     if name is None:
         return lambda _other: True
-    if name in LEADER_TARGETS:
-        return lambda other: other in _leaders(name, control)
-    if _means_follower(name, control):
-        return lambda other: other in _followers(control)
-    if name == STANDBY and control.failover_group:
-        return lambda other: other in _resolve_name(name, control, taken=())
+    if asks_for_leader(name, control) or (name == STANDBY and control.failover_group):
+        return lambda other: other in _choice_of(name, control, taken=()).candidates
     ends = resolve_ends(name, control)
     return lambda other: is_among(other, ends, control)
 
@@ -165,25 +170,72 @@ def _single_targets(control: Control) -> tuple[str, ...]:
     return (*control.nodes, *control.servers, *MAELSTROM_SERVICES)
 
 
-def _resolve_entry(entry: TargetEntry, control: Control, taken: Collection[str]) -> Collection[str]:
-    if isinstance(entry, str):
-        return _resolve_name(entry, control, taken)
-    candidates = [node for node in resolve_target(entry.names, control, taken) if node not in taken]
-    return _draw_node(candidates, control)
+class _NodeChoice(NamedTuple):
+    """What one entry of a target stands for."""
+
+    candidates: Sequence[str]
+    drawn_count: int | None = None
+    """How many of the candidates it draws at random. None if it means all of them."""
 
 
-def _resolve_name(name: str, control: Control, taken: Collection[str]) -> Collection[str]:
-    if name in _single_targets(control):
-        return [name]
-    if name in LEADER_TARGETS:  # Takes precedence over a role that is also called "leader".
-        return _leaders(name, control)
-    if name in (*control.placement, *control.regions):
-        return (control.placement | control.regions)[name]
-    if name == "all":
-        return control.nodes
-    if name in _CHOOSERS:
-        return _CHOOSERS[name]([node for node in control.nodes if node not in taken], control)
-    raise BadInput(f'unknown target "{name}". Valid: {", ".join(control.nodes)}.')
+def _resolve_together(
+    groups: Sequence[Sequence[TargetEntry]], control: Control, taken: Collection[str], preferred: str | None
+) -> list[list[str]]:
+    """Return the nodes of each group. The entries choose in the order of `_turn`, and not in that of the file."""
+    entries: list[tuple[TargetEntry, set[str]]] = []
+    resolved: list[set[str]] = [set() for _ in groups]
+    for group, members in sorted(zip(groups, resolved, strict=True), key=lambda pair: sorted(map(str, pair[0]))):
+        entries += [(entry, members) for entry in group]
+
+    taken = set(taken)
+    for entry, members in sorted(entries, key=lambda pair: _turn(pair[0], control)):
+        nodes = _choose(_choice_of(entry, control, taken), control, preferred)
+        members.update(nodes)
+        taken.update(nodes)
+    return [sort_nodes(members, control) for members in resolved]
+
+
+def _turn(entry: TargetEntry, control: Control) -> tuple[int, int, str]:
+    """Return a sort key by which the entries with the least freedom choose first.
+
+    In `["random", "leader"]`, the random entry could otherwise draw the leader, and the fault would hit only one node.
+    """
+    choice = _choice_of(entry, control, taken=())
+    if entry == "rest":
+        stage = 3
+    elif choice.drawn_count is not None:
+        stage = 2
+    elif entry == STANDBY:
+        stage = 1
+    else:
+        stage = 0
+    return stage, len(choice.candidates), str(entry)
+
+
+def _choose(choice: _NodeChoice, control: Control, preferred: str | None) -> Sequence[str]:
+    if choice.drawn_count is None:
+        return choice.candidates
+    count = min(choice.drawn_count, len(choice.candidates))
+    if count and preferred is not None and preferred in choice.candidates:
+        others = [node for node in choice.candidates if node != preferred]
+        return [preferred, *control.random.sample(others, count - 1)]
+    return control.random.sample(choice.candidates, count)
+
+
+def _choice_of(entry: TargetEntry, control: Control, taken: Collection[str]) -> _NodeChoice:
+    if not isinstance(entry, str):
+        return _one_node([node for node in possible_targets(entry.names, control, taken) if node not in taken], control)
+    if entry in _single_targets(control):
+        return _NodeChoice([entry])
+    if entry in LEADER_TARGETS:  # Takes precedence over a role that is also called "leader".
+        return _NodeChoice(_leaders(entry, control))
+    if entry in (*control.placement, *control.regions):
+        return _NodeChoice((control.placement | control.regions)[entry])
+    if entry == "all":
+        return _NodeChoice(control.nodes)
+    if entry in _CHOOSERS:
+        return _CHOOSERS[entry]([node for node in control.nodes if node not in taken], control)
+    raise BadInput(f'unknown target "{entry}". Valid: {", ".join(control.nodes)}.')
 
 
 def _leaders(keyword: str, control: Control) -> list[str]:
@@ -214,31 +266,31 @@ def _followers(control: Control) -> list[str]:
     return [node for node in control.live() if node in followers]
 
 
-# The keywords that choose among `candidates`, which are the nodes that no earlier entry has taken.
+# The keywords that choose among `candidates`, which are the nodes that no other entry has taken.
 
 
-def _draw_node(candidates: list[str], control: Control) -> list[str]:
-    """Draw one node, a running one if possible."""
+def _one_node(candidates: list[str], control: Control) -> _NodeChoice:
+    """Return the choice of one node, a running one if possible."""
     running = [node for node in control.live() if node in candidates]
-    return _draw(1, running or candidates, control)
+    return _NodeChoice(running or candidates, 1)
 
 
-def _draw_follower(candidates: list[str], control: Control) -> list[str]:
-    return _draw(1, [node for node in _followers(control) if node in candidates], control)
+def _one_follower(candidates: list[str], control: Control) -> _NodeChoice:
+    return _NodeChoice([node for node in _followers(control) if node in candidates], 1)
 
 
-def _draw_majority(candidates: list[str], control: Control) -> list[str]:
+def _majority(candidates: list[str], control: Control) -> _NodeChoice:
     voters = control.voters()
-    return _draw(majority(len(voters)), [node for node in candidates if node in voters], control)
+    return _NodeChoice([node for node in candidates if node in voters], majority(len(voters)))
 
 
-def _draw_minority(candidates: list[str], control: Control) -> list[str]:
-    """Draw the most voters that still leave a majority: 2 of 5, but 1 of 4."""
+def _minority(candidates: list[str], control: Control) -> _NodeChoice:
+    """Return the choice of the most voters that still leave a majority: 2 of 5, but 1 of 4."""
     voters = control.voters()
-    return _draw(len(voters) - majority(len(voters)), [node for node in candidates if node in voters], control)
+    return _NodeChoice([node for node in candidates if node in voters], len(voters) - majority(len(voters)))
 
 
-def _standby(candidates: list[str], control: Control) -> list[str]:
+def _standby(candidates: list[str], control: Control) -> _NodeChoice:
     """Return a running node of the failover group that does not lead.
 
     Unlike a follower, a standby exists even while no node leads, so that an operator can promote it then. We take the
@@ -246,18 +298,14 @@ def _standby(candidates: list[str], control: Control) -> list[str]:
     """
     waiting = set(control.live()).intersection(candidates).difference(control.leaders())
     standbys = [node for node in control.failover_group if node in waiting]
-    return [standbys[-1]] if standbys else []
+    return _NodeChoice(standbys[-1:])
 
 
-def _draw(count: int, nodes: list[str], control: Control) -> list[str]:
-    return control.random.sample(nodes, min(count, len(nodes)))
-
-
-_CHOOSERS: dict[str, Callable[[list[str], Control], list[str]]] = {
-    "random": _draw_node,
-    FOLLOWER: _draw_follower,
-    "majority": _draw_majority,
-    "minority": _draw_minority,
+_CHOOSERS: dict[str, Callable[[list[str], Control], _NodeChoice]] = {
+    "random": _one_node,
+    FOLLOWER: _one_follower,
+    "majority": _majority,
+    "minority": _minority,
     STANDBY: _standby,
-    "rest": lambda candidates, _control: candidates,
+    "rest": lambda candidates, _control: _NodeChoice(candidates),
 }

@@ -44,7 +44,7 @@ class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faste
     """The node's own clock, which faults can skew."""
     encoder: MessageEncoder
     points: PointTracker
-    """Crashes or stalls the node at the named steps that faults wait for."""
+    """Holds the node at the steps that faults wait for."""
     store: NodeStore
     """The keys of all roles, in memory and on disk."""
     events: EventReporter

@@ -1,14 +1,15 @@
-"""Faults at named points. The schedule arms a point in advance, and applies the fault when a node reaches it.
+"""Which passes of a point a trigger counts, and whom its fault hits.
 
 A point is a place in the code of a role. "n2/voter.vote:pre#3" is the moment before the voter on n2 makes its call
-named "vote" for the third time. Arming tells a node what to do there: crash, stall, or only report.
-
-`FakeRun` has no real nodes, so tests call `schedule.saw_point(node, point, nth)` in place of a node's report.
+named "vote" for the third time. `FakeRun` has no real nodes, so tests call `schedule.saw_point` in their place.
+All five of its nodes are voters, n1 is the manager, and n3 to n5 are acceptors.
 """
 
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
@@ -21,133 +22,131 @@ def crash_at(point: str, **keys: Any) -> dict[str, Any]:
     return {"kind": "crash", "when": when, **keys}
 
 
-class Armed(NamedTuple):
-    node: str
-    point: str
-    nth: int
-    action: str
-    stall: float
-
-
-def armed_points(run: FakeRun) -> list[Armed]:
-    """Return the points that the schedule has armed so far, in order."""
-    return [Armed(*arguments) for _, method, *arguments in run.calls if method == "arm"]
+def hits(run: FakeRun) -> list[list[str]]:
+    return [row.targets for row in run.rows if row.phase == "applied"]
 
 
 @pytest.mark.parametrize(
-    "table", [crash_at("n2/voter.vote:pre#3"), crash_at(POINT, node="n2", nth=3)], ids=["short form", "separate keys"]
+    "table", [crash_at("n2/voter.vote:pre#3"), crash_at(POINT, node="n2", nth=3), crash_at(POINT, target="n2", nth=3)]
 )
-def test_crash_is_armed_in_advance(table: dict[str, Any]) -> None:
-    run = FakeRun(table)
-    assert armed_points(run) == [("n2", POINT, 3, "crash", 0.0)]
-    row = run.row("armed")
-    assert (row.targets, row.point) == (["n2"], "n2/voter.vote:pre#3")
-
-
-def test_crash_applies_only_at_the_given_node_and_occurrence() -> None:
-    run = FakeRun(crash_at("n2/voter.vote:pre#3", restart_after="1s"))
-    run.at(2).schedule.saw_point("n2", POINT, 2)
-    run.schedule.saw_point("n1", POINT, 3)
-    assert run.control.live() == list(run.control.nodes)
-    run.at(4).schedule.saw_point("n2", POINT, 3)
-    assert run.end().history() == [(0, "armed"), (4, "applied"), (5, "healed")]
+def test_passes_of_the_named_node_count_from_at(table: dict[str, Any]) -> None:
+    run = FakeRun(table | {"at": "1500ms", "restart_after": "1s"})
+    for second in range(1, 7):
+        run.at(second).schedule.saw_point("n1", POINT)
+        run.schedule.saw_point("n2", "voter.vote:post")
+        run.schedule.saw_point("n2", POINT)
+    assert run.end().history() == [(1.5, "armed"), (4, "applied"), (5, "healed")]
     assert {row.occurrence for row in run.rows} == {0}
-    assert run.row("healed").touched == 1
+    assert hits(run) == [["n2"]]
 
 
-@pytest.mark.parametrize(("keyword", "count"), [("random", 1), ("minority", 2), ("all", 5)])
-def test_trigger_waits_for_the_nodes_that_its_keyword_chose(keyword: str, count: int) -> None:
-    run = FakeRun({"kind": "pause", "when": {"point": POINT, "node": keyword}})
-    armed = [point.node for point in armed_points(run)]
-    assert len(armed) == count
-    for node in run.control.nodes:
-        run.schedule.saw_point(node, POINT, 1)
-    assert run.row("applied").targets == armed[:1]
+@pytest.mark.parametrize("kind", ["crash", "pause"])
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [
+        (None, ["n3"]),
+        ("acceptor", ["n3"]),
+        ("manager", ["n1"]),
+        ("leader", ["n5"]),
+        ("follower", ["n3"]),
+        ({"random": "acceptor"}, ["n3"]),
+        (["acceptor"], ["n3", "n4", "n5"]),
+        (["n1", "n4"], ["n1", "n4"]),
+        ("all", ["n1", "n2", "n3", "n4", "n5"]),
+    ],
+)
+def test_target_is_resolved_when_the_trigger_fires(kind: str, target: Any, expected: list[str]) -> None:
+    run = FakeRun({"kind": kind, "target": target, "when": {"point": "acceptor.promise:pre"}})
+    run.emit("n5", "became_leader")
+    for node in ("n3", "n4", "n5"):
+        run.schedule.saw_point(node, "acceptor.promise:pre")
+    assert hits(run) == [expected]
 
 
-def test_point_that_ends_a_fault_is_armed() -> None:
-    run = FakeRun({"kind": "loss", "until": {"point": "n2/voter.vote:pre#3"}})
-    assert armed_points(run) == [("n2", POINT, 3, "report", 0.0)]
-    run.at(2).schedule.saw_point("n2", POINT, 3)
-    assert run.history() == [(0, "applied"), (2, "healed")]
+@pytest.mark.parametrize(
+    ("source", "dest", "expected"), [("n4", "n3", ["n4"]), ("n1", "n5", ["n5"]), ("n1", "n2", ["n3", "n4", "n5"])]
+)
+def test_role_means_the_sender_or_else_the_receiver_or_else_all(source: str, dest: str, expected: list[str]) -> None:
+    run = FakeRun({"kind": "crash", "target": "acceptor", "when": {"message": "accept"}})
+    assert not run.send(source, dest).dropped
+    assert hits(run) == [expected]
 
 
-def test_unreached_point_is_reported() -> None:
-    assert FakeRun(crash_at("n2/voter.vote:pre")).end().row("never").why == "its point was never reached"
+def test_standby_is_whoever_is_that_when_the_trigger_fires() -> None:
+    run = FakeRun(crash_at(POINT, target="standby"))
+    run.control.failover_group = ("n1", "n2")
+    run.emit("n2", "became_leader")
+    run.schedule.saw_point("n2", POINT)
+    run.schedule.saw_point("n1", POINT)
+    assert hits(run) == [["n1"]]
 
 
-def test_crash_at_the_point_of_a_role_with_one_host_is_exact() -> None:
-    assert armed_points(FakeRun(crash_at("manager.decision:post"))) == [
-        ("n1", "manager.decision:post", 1, "crash", 0.0)
-    ]
+def test_advice_for_a_target_that_never_reaches_the_point_works() -> None:
+    run = FakeRun(crash_at(POINT, target="n1"))
+    run.schedule.saw_point("n2", POINT)
+    assert 'node = "n2"' in run.end().row("never").advice
+    run = FakeRun(crash_at(POINT, target="n1", node="n2"))
+    run.schedule.saw_point("n2", POINT)
+    assert hits(run) == [["n1"]]
 
 
-def test_crash_at_a_point_is_armed_on_each_node_that_the_target_names() -> None:
-    run = FakeRun(crash_at(POINT, target=["n2", "n4"]))
-    assert [(point.node, point.action) for point in armed_points(run)] == [("n2", "crash"), ("n4", "crash")]
-    run.schedule.saw_point("n4", POINT, 1)
-    assert run.row("applied").targets == ["n4"]
+@pytest.mark.parametrize("kind", ["crash", "pause", "stall", "loss"])
+def test_count_repeats_any_kind(kind: str) -> None:
+    run = FakeRun({"kind": kind, "when": {"point": POINT, "nth": 2}, "count": 3, "duration": "500ms"})
+    for second in range(1, 7):
+        run.at(second).schedule.saw_point("n2", POINT)
+    assert [second for second, phase in run.history() if phase == "applied"] == [2, 3, 4]
 
 
-def test_crash_of_the_first_node_at_a_point_happens_once() -> None:
-    run = FakeRun(crash_at("acceptor.promise:pre"))
-    assert [(point.node, point.action) for point in armed_points(run)] == [
-        ("n3", "report"),
-        ("n4", "report"),
-        ("n5", "report"),
-    ]
-    run.schedule.saw_point("n4", "acceptor.promise:pre", 1)
-    run.schedule.saw_point("n3", "acceptor.promise:pre", 1)
-    assert run.control.down == {"n4"}
+def test_every_repeats_the_fault_at_the_node_that_fired_the_trigger() -> None:
+    run = FakeRun(crash_at(POINT, every="1s", count=3, restart_after="500ms"))
+    run.schedule.saw_point("n2", POINT)
+    assert hits(run.end()) == [["n2"]] * 3
 
 
-def test_point_only_reports_if_another_node_is_to_crash() -> None:
-    run = FakeRun(crash_at("n2/voter.vote:pre", target="n1"))
-    assert armed_points(run) == [("n2", POINT, 1, "report", 0.0)]
-    run.schedule.saw_point("n2", POINT, 1)
-    assert run.control.down == {"n1"}
+def test_nodes_watch_a_point_only_while_a_trigger_waits_for_it() -> None:
+    run = FakeRun({"kind": "loss", "at": "1s", "until": {"point": "n2/voter.vote:pre"}})
+    assert not run.control.watches["n2"].points
+    assert [node for node, watch in run.at(1).control.watches.items() if watch.points == [POINT]] == ["n2"]
+    run.at(2).schedule.saw_point("n2", POINT)
+    assert run.history() == [(1, "applied"), (2, "healed")]
+    assert not run.control.watches["n2"].points
 
 
-def test_repeated_crash_arms_consecutive_occurrences() -> None:
-    run = FakeRun(crash_at("n2/voter.vote:pre", count=2, restart_after="1s"))
-    assert [point.nth for point in armed_points(run)] == [1, 2]
+def test_stall_holds_one_task_per_count_and_only_on_its_target() -> None:
+    run = FakeRun({"kind": "stall", "target": ["n2", "n3"], "when": {"point": POINT}, "duration": "1s", "count": 2})
+    assert [run.schedule.saw_point(node, POINT) for node in ("n1", "n2", "n3", "n2")] == [0, 1, 1, 0]
+    assert hits(run) == [["n2"], ["n3"]]
 
 
-def test_leader_is_paused_at_its_point_only_while_it_leads() -> None:
-    run = FakeRun({"kind": "pause", "when": {"point": POINT, "node": "leader"}})
-    assert len(armed_points(run)) == 5
-    run.schedule.saw_point("n2", POINT, 1)
-    assert run.history() == []
-    run.emit("n3", "became_leader")
-    run.schedule.saw_point("n3", POINT, 1)
-    assert run.row("applied").targets == ["n3"]
-
-
-def test_stall_ends_after_its_duration() -> None:
-    run = FakeRun({"kind": "stall", "when": {"point": "n2/voter.vote:pre"}, "duration": "1500ms"})
-    assert armed_points(run) == [("n2", POINT, 1, "stall", 1.5)]
-    run.at(2).schedule.saw_point("n2", POINT, 1)
-    assert run.end().history() == [(0, "armed"), (2, "applied"), (3.5, "healed")]
-    assert run.row("healed").touched == 1
-    assert len(run.calls) == 1, "the node stalls and resumes without further calls"
-
-
-def test_node_that_crashes_after_the_workload_is_restarted() -> None:
-    """It was paused until then, so it read too late that all faults had ended."""
-    run = FakeRun(crash_at("n2/voter.vote:pre")).end()
-    run.schedule.saw_point("n2", POINT, 1)
+def test_program_that_stops_at_a_file_call_after_the_workload_is_restarted() -> None:
+    """It was paused until then, so its adapter read too late that all faults had ended."""
+    run = FakeRun(crash_at("n2/sync log:pre")).end()
+    run.schedule.saw_file_point("n2", "sync log:pre", 1)
     assert run.control.down == {"n2"}
     run.at(WORKLOAD_END_S + 1)
     assert run.control.down == set()
 
 
-def test_wildcard_points_on_one_node_get_distinct_occurrences() -> None:
-    run = FakeRun(
-        crash_at("*", nth=7, target="leader") | {"at": "1s"}, crash_at("*", nth=7, target="n2") | {"at": "1s"}
-    )
+ENTRIES = ("n1", "leader", "follower", "random", "minority", {"random": ["n1", "n2"]}, {"random": "acceptor"}, "rest")
+
+
+@given(entries=st.lists(st.sampled_from(ENTRIES), min_size=2, max_size=4), seed=st.integers(0, 99), data=st.data())
+def test_order_of_a_list_or_of_groups_does_not_matter(entries: list[Any], seed: int, data: st.DataObject) -> None:
+    def resolved(order: list[Any]) -> object:
+        crash = {"kind": "crash", "target": order, "at": "2s"}
+        run = FakeRun({"kind": "partition", "groups": [[entry] for entry in order], "at": "1s"}, crash, seed=seed)
+        run.emit("n2", "became_leader")
+        return [(sorted(row.targets), sorted(row.cuts)) for row in run.at(2).rows]
+
+    assert resolved(entries) == resolved(data.draw(st.permutations(entries)))
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_random_entries_leave_room_for_the_others(seed: int) -> None:
+    run = FakeRun({"kind": "crash", "target": ["random", {"random": ["n1", "n2"]}, "leader"]}, nodes=3, seed=seed)
     run.emit("n2", "became_leader")
-    run.at(1)
-    assert armed_points(run) == [("n2", "*", 7, "crash", 0.0), ("n2", "*", 8, "crash", 0.0)]  # Two crashes, not one.
+    assert hits(run) == [["n1", "n2", "n3"]]
 
 
 @pytest.mark.thorough
@@ -165,7 +164,7 @@ def test_final_restart_ignores_armed_points(simulate: Any) -> None:
         at = "200ms"
         [[faults]]
         kind = "crash"
-        when = { point = "n1/transaction-manager.starts:pre", nth = 2 }
+        when = { point = "n1/transaction-manager.starts:pre" }
     """
     crashes = [row for row in simulate(text).finished.recording.events if (row.node, row.event) == ("n1", "killed")]
     assert len(crashes) == 1

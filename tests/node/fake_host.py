@@ -80,10 +80,9 @@ class FakeDisk:
 class FakeHost:
     """A node's host in memory. It delivers no messages, not even from the node to itself."""
 
-    def __init__(self, disk: FakeDisk | None = None, points: dict[str, int] | None = None) -> None:
+    def __init__(self, disk: FakeDisk | None = None) -> None:
         self.disk = disk or FakeDisk()
         self.scheduler = TrioScheduler()
-        self.points = points if points is not None else {}
         self.lines: list[dict[str, Any]] = []  # All output, decoded.
         self.exit_reason: str | None = None  # None while the node runs.
         self.exception: BaseException | None = None  # What a role raised, if that ended the node.
@@ -109,12 +108,6 @@ class FakeHost:
         self.exit_reason = why
         self.scope.cancel()
 
-    def recall_points(self) -> Mapping[str, int]:
-        return self.points
-
-    def record_point(self, name: str, count: int) -> None:
-        self.points[name] = count
-
 
 class Bench:
     """One node under test: start it, send it messages, read its output, crash it, and restart it on the same disk."""
@@ -124,13 +117,12 @@ class Bench:
         self.pattern = pattern
         self.nodes = nodes
         self.disk = FakeDisk()
-        self.points: dict[str, int] = {}  # How often each point was reached, across restarts.
         self.incarnation = -1
 
     async def start(self, *, init: bool = True, **settings: Any) -> FakeHost:
         """Start the next incarnation. With `init`, send the init message and let the node handle it."""
         self.incarnation += 1
-        self.host = FakeHost(self.disk, self.points)
+        self.host = FakeHost(self.disk)
         node_settings = Settings(**{"incarnation": self.incarnation, "events": True, **settings})
         self.node = Node(self.host, self.pattern, node_settings)
         await self.nursery.start(self._run, self.host)

@@ -1,4 +1,4 @@
-"""Named points: a node reports, stalls or crashes exactly there, and counts them across restarts.
+"""Named points: a node reports or crashes exactly at an armed one. faults/test_exact_triggers.py tests the holds.
 
 A point is the moment before or after a call of a role: "voter.decision:pre" comes before the voter's sync named
 "decision". Arming a point tells the node what to do when it gets there for the nth time.
@@ -33,9 +33,9 @@ class Voter(Probe):
         await self.send("n3", vote)
 
 
-def arm(name, nth=1, action="crash", **fields):
+def arm(name, nth=1, action="crash"):
     """Return the `armed` setting of a node that has this one point armed."""
-    return [ArmedPoint(name, nth, action, **fields)]
+    return [ArmedPoint(name, nth, action)]
 
 
 @pytest.fixture
@@ -52,8 +52,7 @@ async def request_votes(node, times=1):
 
 
 async def test_disarmed_point_does_not_trigger(node):
-    await node.start()
-    node.deliver("runner", type="arm", name="voter.decision:pre", nth=1, action="crash")
+    await node.start(armed=arm("voter.decision:pre"))
     node.deliver("runner", type="disarm")
     await request_votes(node)
     assert node.host.exit_reason is None
@@ -111,7 +110,7 @@ async def test_node_reports_the_armed_point_and_crashes(node, point, syncs, answ
     assert (len(node.disk.syncs), len(node.sent("vote_ok"))) == (syncs, answers)
     report = node.host.lines[-1]["body"]
     assert bool(report.pop("unsynced", None)) == (syncs == 0)
-    assert report == {"type": "point_reached", "point": point, "nth": 1, "action": "crash"}
+    assert report == {"type": "point_reached", "point": point}
     assert not node.sent("problem")
 
 
@@ -119,41 +118,6 @@ async def test_node_crashes_at_the_nth_time_and_not_before(node):
     await node.start(armed=arm("voter.decision:post", nth=3))
     await request_votes(node, times=5)
     assert (len(node.disk.syncs), len(node.sent("vote_ok"))) == (3, 2)
-
-
-async def test_passes_count_across_restarts(node):
-    point = arm("voter.decision:post", nth=3)
-    await node.start(armed=point)
-    await request_votes(node, times=2)
-    node.crash()
-    await node.start(armed=point)
-    await request_votes(node)
-    assert node.sent("point_reached")[0]["nth"] == 3
-
-
-async def test_point_does_not_trigger_again_after_a_restart(node):
-    point = arm("voter.decision:post", nth=1)
-    await node.start(armed=point)
-    await request_votes(node)
-    await node.start(armed=point)
-    await request_votes(node, times=3)
-    assert node.host.exit_reason is None
-    assert len(node.sent("vote_ok")) == 3
-
-
-async def test_passes_seen_by_the_runner_count(node):
-    await node.start(armed=arm("voter.decision:post", nth=3, seen=2))
-    await request_votes(node)
-    assert node.host.exit_reason is not None
-
-
-async def test_stall_blocks_only_its_task(node):
-    await node.start(armed=arm("voter.send.vote:pre", action="stall", stall=2.0))
-    await request_votes(node, times=2)
-    assert len(node.sent("vote")) == 1
-    assert node.sent("point_reached")[0]["action"] == "stall"
-    await trio.sleep(2.1)
-    assert len(node.sent("vote")) == 2
 
 
 async def test_send_does_not_yield_if_nothing_is_armed(node):
@@ -169,15 +133,6 @@ async def test_send_does_not_yield_if_nothing_is_armed(node):
         nursery.start_soon(send, "one")
         nursery.start_soon(send, "other")
     assert order[0] == order[1] != order[2]
-
-
-async def test_point_is_armed_while_the_node_runs_and_earlier_times_count(node):
-    await node.start()
-    await request_votes(node)
-    node.deliver("runner", type="arm", name="voter.decision:post", nth=2, action="crash")
-    await request_votes(node)
-    assert node.sent("point_reached")[0]["nth"] == 2
-    assert node.host.exit_reason is not None
 
 
 async def test_point_is_reported_if_no_events_are_wanted(node):

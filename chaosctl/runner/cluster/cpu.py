@@ -56,6 +56,7 @@ class CpuRouter(Router):
         members.on_pause = lambda node: self._cpus[node].pause()
         members.on_resume = lambda node: self._cpus[node].resume()
         members.on_exit = lambda node: self._cpus[node].crash()
+        members.after_sends = lambda node, action: self._cpus[node].after_sends(action)
 
     def _route_by_destination(self, node: str, envelope: Envelope, header: RoutingFields, line: bytes) -> None:
         send = partial(super()._route_by_destination, node, envelope, header, line)
@@ -142,6 +143,13 @@ class Cpu:
             # sends must come first, so we put off the job that has only just begun.
             self._stop()
         self._start_next()
+
+    def after_sends(self, action: Callable[[], None]) -> None:
+        """Call `action` once the messages that are in the outbox now have been sent, unless the node crashes before."""
+        if self._outbox:
+            self._outbox.append(_Job(self._now_ns(), 0, action))
+        else:
+            action()
 
     def _start_next(self) -> None:
         if self._current is None and (self._outbox or self._inbox):

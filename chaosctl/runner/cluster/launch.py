@@ -12,11 +12,12 @@
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
-from chaosctl.node.host import ArmedPoint, FileDamage, Settings
+from chaosctl.node.host import Settings
+from chaosctl.runner.cluster.member import DiskLoss, Member
 from chaosctl.runner.runtimes.runtime import Launch
 
 
@@ -45,16 +46,6 @@ class NodeProgram(msgspec.Struct, frozen=True):
         return self.command is not None
 
 
-class DiskLoss(NamedTuple):
-    """What a node's disk loses before a restart, beyond the writes that it had not synced."""
-
-    last_syncs: int = 0
-    is_wiped: bool = False
-
-
-NO_LOSS = DiskLoss()
-
-
 class LaunchConfig(msgspec.Struct, frozen=True):
     """What `Members` needs to start any node of a run."""
 
@@ -72,29 +63,23 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     start_timeout_ns: int
     """Extra time for a service to become ready."""
 
-    def make_launch(
-        self,
-        node: str,
-        incarnation: int,
-        armed: list[ArmedPoint],
-        loss: DiskLoss,
-        finished_steps: set[str],
-        damages: list[FileDamage],
-    ) -> Launch:
-        """Return the runtime's instructions for one incarnation, in which faults wait at the `armed` points."""
+    def make_launch(self, member: Member, loss: DiskLoss) -> Launch:
+        """Return the runtime's instructions for the incarnation that a node has just begun."""
+        node = member.name
         settings = msgspec.structs.replace(
             self.settings,
             directory=str(data_directory(self.run_folder, node)) if self.run_folder else "",
             database=self.databases.get(node, ""),
-            incarnation=incarnation,
-            finished_steps=sorted(finished_steps),
-            armed=armed,
-            damages=list(damages),
+            incarnation=member.incarnation,
+            finished_steps=sorted(member.finished_steps),
+            armed=list(member.armed),
+            watch=member.watch,
+            damages=list(member.due_damages),
             lose_tail=loss.last_syncs,
         )
         return Launch(
             node,
-            incarnation,
+            member.incarnation,
             self.program.command,
             settings,
             loss.is_wiped,

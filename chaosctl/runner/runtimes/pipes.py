@@ -44,9 +44,10 @@ class LineQueue:
         self._has_unwritten = trio.Event()
         self._idle_descriptor: int | None = None  # Set while the task of `write_to` has nothing to do.
 
-    def put(self, line: bytes) -> bool:
+    def put(self, line: bytes, *, may_exceed_limit: bool = False) -> bool:
         """Queue a line; False if the queue is full."""
-        if len(self._queue) >= self._limit or self._queue_bytes >= MAX_QUEUE_BYTES:
+        is_full = len(self._queue) >= self._limit or self._queue_bytes >= MAX_QUEUE_BYTES
+        if is_full and not may_exceed_limit:
             return False
         self._queue.append(line)
         self._queue_bytes += len(line)
@@ -121,14 +122,19 @@ class LineQueue:
 async def read_chunks(descriptor: int) -> AsyncIterator[bytes]:
     """Yield the data of a pipe or a file until end of file."""
     while True:
-        try:
-            await trio.lowlevel.wait_readable(descriptor)
-        except PermissionError:  # epoll refuses a regular file, which is always readable.
-            await trio.lowlevel.checkpoint()
+        await wait_for_data(descriptor)
         data = os.read(descriptor, CHUNK_BYTES)
         if not data:
             return
         yield data
+
+
+async def wait_for_data(descriptor: int) -> None:
+    """Wait until a pipe or a file can be read, or has ended."""
+    try:
+        await trio.lowlevel.wait_readable(descriptor)
+    except PermissionError:  # epoll refuses a regular file, which is always readable.
+        await trio.lowlevel.checkpoint()
 
 
 def _unread_bytes(descriptor: int) -> int:

@@ -174,6 +174,10 @@ class Processes:
         process = self._running.get(node)
         return process is not None and process.inbox.put(line)
 
+    def deliver_urgent(self, node: str, line: bytes) -> None:
+        if node in self._running:
+            self._running[node].inbox.put(line, may_exceed_limit=True)
+
     def take_delay(self) -> MachineDelay:
         return self._timers.delays.take()
 

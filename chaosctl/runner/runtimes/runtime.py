@@ -81,6 +81,9 @@ class Runtime(Protocol):
     def deliver(self, node: str, line: bytes) -> bool:
         """Queue a line for the node's stdin. Returns False if the inbox is full."""
 
+    def deliver_urgent(self, node: str, line: bytes) -> None:
+        """Deliver a line even if the inbox is full. In simulation, it overtakes the inbox, also during a pause."""
+
     # What explains a slow node or an exit.
 
     def take_delay(self) -> MachineDelay:

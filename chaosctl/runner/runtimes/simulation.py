@@ -138,6 +138,9 @@ class Simulation:
     def deliver(self, node: str, line: bytes) -> bool:
         return self._hosts[node].deliver(line)
 
+    def deliver_urgent(self, node: str, line: bytes) -> None:
+        self._hosts[node].deliver_urgent(line)
+
     def take_delay(self) -> MachineDelay:
         """Return no delay: simulated time stands still while the machine is busy."""
         return MachineDelay()

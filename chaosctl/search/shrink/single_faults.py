@@ -18,7 +18,7 @@ from chaosctl.support.units import NS_PER_S
 def with_single_faults(experiment: Experiment, periods: list[FaultPeriod]) -> Experiment:
     """Return the experiment with a fault for each of the `periods` of its run, in their order."""
     by_name = dict(zip(fault_names(experiment.faults), experiment.faults, strict=True))
-    # A node counts the passes of a point from its start, so no time can select one.
+    # A node passes many points in one instant, so no time can select one.
     at_points = {name: fault for name, fault in by_name.items() if fault.when and fault.when.point}
     singles = [
         _single_fault(cast("Fault", by_name[period.row.name]), period, experiment.network.regions)

@@ -22,6 +22,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import asdict
+
 from chaosctl.node.file_points import HOLD_S, NUMBER, RECOVERY, FileStep, matches
 from chaosctl.node.host import ArmedPoint
 from chaosctl.services.linux.call_filter import SystemCall, answer, signals_interrupt_held_calls
@@ -223,9 +225,8 @@ class FileWatcher:
 
     def _report_point(self, armed: ArmedPoint, step: FileStep, side: str) -> None:
         calls = [f"{each.text} ({count} times)" if count > 1 else each.text for each, count in self._last_calls]
-        report = {"type": "point_reached", "point": step.point(side), "nth": armed.nth, "action": armed.action}
-        # The runner finds the fault by what it has armed: the name, which may have wildcards, and its `nth`.
-        self._send(report | {"armed": armed.nth, "wildcard": armed.name, "file_calls": calls})
+        # The runner finds the fault by what it has armed.
+        self._send({"type": "point_reached", "point": step.point(side), "armed": asdict(armed), "file_calls": calls})
 
     def _report_unseen(self, writes: UnseenWrites) -> None:
         """Tell the runner, once, that a program can write in a way that needs no call which we could hold."""

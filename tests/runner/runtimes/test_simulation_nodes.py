@@ -8,6 +8,7 @@ The default program echoes each line with the time: "one at 7" means that it rea
 
 import asyncio
 import signal
+from types import SimpleNamespace
 
 from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
@@ -232,16 +233,16 @@ def test_resume_does_not_restart_a_killed_node() -> None:
     assert output.exits == [KILLED_EXIT]
 
 
-def test_points_are_counted_over_all_incarnations() -> None:
-    async def count(host: SimulatedHost) -> None:
-        before = host.recall_points().get("voter.vote:pre", 0)
-        host.transmit(b"%d" % before)
-        host.record_point("voter.vote:pre", before + 1)
+def test_urgent_line_reaches_a_paused_node_whose_inbox_is_full() -> None:
+    received: list[bytes] = []
 
     async def scenario(simulation: Simulation) -> None:
-        for incarnation in range(3):
-            simulation.start(launch(incarnation=incarnation))
-            await simulation.sleep_until(simulation.now_ns() + MS)
-            simulation.kill("n1")
+        simulation.start(launch())
+        await simulation.sleep_until(MS)
+        simulation.pause("n1")
+        while simulation.deliver("n1", b"ordinary"):
+            pass
+        simulation.deliver_urgent("n1", b"urgent")
 
-    assert simulate(scenario, program_of(count)).lines == ["0", "1", "2"]
+    simulate(scenario, lambda _launch, _host: SimpleNamespace(receive=received.append))
+    assert received == [b"urgent"]

@@ -61,7 +61,6 @@ async def running_node(disk, incarnation):
         disk=disk,
         now_ns=lambda: 0,
         scheduler=TrioScheduler(),
-        recall_points=dict,
         is_drained=lambda: False,
     )
     store = NodeStore(host, 0.0, 0)
@@ -69,7 +68,7 @@ async def running_node(disk, incarnation):
     settings = Settings(events=True, incarnation=incarnation)
     encoder = MessageEncoder(NODE_ID, (NODE_ID,), incarnation, names_causes=True)
     events = EventReporter(settings, encoder, store, sent_lines.append)
-    points = PointTracker(host, [], lambda _: None, _fail_test, unsynced_keys=list)
+    points = PointTracker(host, None, settings, encoder, unsynced_keys=list)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(store.commit_forever, _fail_test)

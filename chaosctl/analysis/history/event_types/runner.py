@@ -136,15 +136,14 @@ class CpuUsed(RunnerEvent):
 
 
 class PointReached(RunnerEvent):
-    """For the nth time, a node passed a point at which a fault is waiting.
+    """A node reached a point and fired a trigger there. A search may also record every pass of every point.
 
     A *point* is a place in a pattern's code, or a file call of a real program, at which a fault can strike.
     """
 
     point: str
-    nth: int
     unsynced: list[str] | None = None
-    """The keys that the node has written but not synced, if it crashes here. Each key begins with a role's name."""
+    """The keys that the node has written but not synced. Each key begins with a role's name."""
     file_calls: tuple[str, ...] = ()
     """The last file calls that a real program has made in its data folder, such as "write log (3 times)"."""
 
