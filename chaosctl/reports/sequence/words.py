@@ -192,6 +192,8 @@ def _point_words(point: str) -> str:
     _role, _, step = point.partition(".")
     call, _, side = step.partition(":")
     name, _, message = call.partition(".")
+    if name == "rpc" and side == "post":
+        return f"after the response to {message}"
     action = f"sending {message}" if message else f'saving "{name}"'
     return f"before {action}" if side == "pre" else f"after {action}"
 
