@@ -21,7 +21,9 @@ from chaosctl.cli.entries import (
     WorkloadEntry,
 )
 from chaosctl.cli.output import terminal_width
+from chaosctl.experiment.values import toml_assignments, toml_text
 from chaosctl.reports.wording.formatting import first_paragraph
+from chaosctl.search.crash_table import CrashRow, CrashTable
 
 MAX_COLUMNS = 120
 INDENT = "  "
@@ -64,6 +66,7 @@ def _sections(entry: Entry) -> list[str]:
                 _table_section("checks of this pattern only", entry.own_checks),
                 _options_section(entry.options),
                 _table_section("broken variants", entry.broken),
+                _crashes_section(entry.crashes) if entry.crashes else [],
                 _triggers_section(entry.when) if entry.when else [],
             ]
         case SystemEntry():
@@ -87,6 +90,46 @@ def _sections(entry: Entry) -> list[str]:
     return [line for section in sections for line in section]
 
 
+def _crashes_section(table: CrashTable) -> list[str]:
+    """Return what a crash at each step of one operation does, and how to try it."""
+    introduction = (
+        f"{table.introduction} Each step below is one simulation, in which the node is down for {table.restart_after}."
+        " A client with no response cannot know the outcome."
+    )
+    lines = ["", "what if it crashes here?", *_wrap_with_label(INDENT, introduction)]
+    for number, row in enumerate(table.rows, 1):
+        lines += ["", *_crash_lines(number, row)]
+
+    advice = (
+        "To try a step, copy its `when` into a fault without a `target`, which hits the node that reaches the step."
+        " Under load, a trigger counts the steps of all operations, and the one that it catches may involve other"
+        " nodes, or only one. With the default nodes and this script, you get the outcomes above, though"
+        " the verdict is unknown if no request succeeds:"
+    )
+    fault = {"kind": "crash", "when": table.rows[0].when, "restart_after": table.restart_after}
+    example = ["[[faults]]", *toml_assignments(fault)]
+    for entry in table.script:
+        example += ["[[workload.script]]", *toml_assignments(entry)]
+    return [*lines, "", *_wrap_with_label(INDENT, advice), *(f"    {line}" for line in example)]
+
+
+def _crash_lines(number: int, row: CrashRow) -> list[str]:
+    heading = f"The {row.actor} {row.node} crashes after {row.after}"
+    if row.before:
+        heading += f", before {row.before}"
+    facts = {
+        "outcome": f"{row.outcome}; the client sees {row.client}",
+        "while down": "; ".join(filter(None, [*row.while_down, row.blocked])),
+        "on restart": "; ".join(row.after_restart) or "nothing to recover",
+    }
+    lines = _wrap_with_label(f"{number:>3}. ", f"{heading}.")
+    lines.append(f"     when = {toml_text(row.when)}")  # Never wrapped, because TOML needs it on one line.
+    for label, text in facts.items():
+        if text:
+            lines += _wrap_with_label(f"     {label:<12}", text)
+    return lines
+
+
 def _triggers_section(when: Triggers) -> list[str]:
     """Return a pattern's messages, events and points, with an example of a fault's `when` for each."""
     rows = {"message": ", ".join(when.message), "event": ", ".join(when.event), "point": ", ".join(when.point)}
@@ -96,8 +139,9 @@ def _triggers_section(when: Triggers) -> list[str]:
     if when.event:
         lines.append(f'  when = {{ event = "{when.event[0]}" }}')
     if when.point:
-        lines.append(f'  when = {{ point = "{when.point[0]}:pre" }}  # before it; ":post" is after it')
-    return [*lines, "", "Sending a message is a point too: ROLE.send.MESSAGE, or with reply or rpc."]
+        lines.append(f'  when = {{ point = "{when.point[0]}:pre" }}')
+    sending = "Sending a message is a point too: ROLE.send.MESSAGE, or with reply or rpc."
+    return [*lines, "", sending, '":pre" is before a point, and ":post" after it, or after an rpc\'s response.']
 
 
 def _description_lines(text: str) -> list[str]:

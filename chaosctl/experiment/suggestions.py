@@ -39,6 +39,8 @@ SYNONYMS = {
     "transaction-manager": "coordinator tm",
     "orchestrator": "coordinator",
     "resource-manager": "participant cohort rm producer consumer sender receiver",
+    "producer": "sender publisher",
+    "consumer": "receiver subscriber",
     "leader": "master primary coordinator",
     # Faults.
     "crash": "kill stop down",

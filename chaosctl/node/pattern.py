@@ -21,6 +21,7 @@ from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
+from chaosctl.node.walkthrough import Walkthrough
 from chaosctl.support.errors import BadInput
 from chaosctl.support.registry import load
 
@@ -246,6 +247,8 @@ class Pattern:
     to a client, the report puts the name of the node before the text. A broken variant has no key steps, because its
     bug may make a text untrue.
     """
+    walkthrough: Walkthrough | None = None
+    """The steps of one operation of a built-in pattern. `chaosctl list` shows what a crash at each of them does."""
 
     # What `chaosctl play` must know. The roles' `variables` say what it draws.
 

@@ -12,7 +12,7 @@ safe whatever happens. It decides as long as a majority of the acceptors answer 
 other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar, Literal
 
 import msgspec
@@ -36,6 +36,7 @@ from chaosctl.node.pattern import (
 )
 from chaosctl.node.role import Role
 from chaosctl.node.variables import only_in_play
+from chaosctl.node.walkthrough import CrashStep, Walkthrough
 
 MAX_BACKOFF_GROWTH = 20
 """A proposer's backoff stops doubling at this multiple of the option `backoff`."""
@@ -573,6 +574,77 @@ def chosen_values(played: Played) -> Iterator[CardLine]:
         yield CardLine(f"One value is chosen: {choices}.")
 
 
+def chosen_outcome(final_reads: Sequence[Value | None]) -> str:
+    """Describe what the learners know in the end."""
+    values = sorted({str(value) for value in final_reads if value is not None})
+    return f"{' and '.join(values) or 'nothing'} is chosen"
+
+
+WALKTHROUGH = Walkthrough(
+    introduction=(
+        "n1 proposes the value 7. During the outage, a client asks n2 for 8, but n2 must adopt 7 if an acceptor of "
+        "its majority has accepted 7. Each of the three nodes has all roles, so a proposer crashes together with one "
+        "acceptor. Paxos decides only once, so a fault with a late `at` misses these steps."
+    ),
+    script=(
+        {"at": "200ms", "node": "n1", "f": "propose", "value": 7},
+        {"at": "700ms", "node": "n2", "f": "propose", "value": 8},
+    ),
+    steps=(
+        CrashStep("proposer", "receiving the request", "saving its ballot number", {"point": "proposer.round:pre"}),
+        CrashStep("proposer", "saving its ballot number", "sending prepare", {"point": "proposer.round:post"}),
+        CrashStep(
+            "proposer",
+            "sending prepare to all",
+            "receiving the promises",
+            {"point": "proposer.send.prepare:post", "nth": 3},
+        ),
+        CrashStep(
+            "acceptor", "receiving prepare", "saving its promise", {"point": "acceptor.promise:pre", "node": "n3"}
+        ),
+        CrashStep(
+            "acceptor", "saving its promise", "sending its promise", {"point": "acceptor.promise:post", "node": "n3"}
+        ),
+        CrashStep(
+            "acceptor",
+            "sending its promise",
+            "receiving accept",
+            {"point": "acceptor.reply.promise:post", "node": "n3"},
+        ),
+        CrashStep("proposer", "a majority promised", "sending accept", {"point": "proposer.send.accept:pre"}),
+        CrashStep(
+            "proposer",
+            "sending accept to one surviving acceptor",
+            "sending it to the other",
+            {"point": "proposer.send.accept:post", "nth": 2},
+        ),
+        CrashStep(
+            "proposer", "sending accept to all", "the responses", {"point": "proposer.send.accept:post", "nth": 3}
+        ),
+        CrashStep("acceptor", "receiving accept", "saving the value", {"point": "acceptor.accept:pre", "node": "n3"}),
+        CrashStep(
+            "acceptor", "saving the accepted value", "responding", {"point": "acceptor.accept:post", "node": "n3"}
+        ),
+        CrashStep(
+            "acceptor",
+            "responding that it accepted",
+            "telling the learners",
+            {"point": "acceptor.send.learn:pre", "node": "n3"},
+        ),
+        CrashStep(
+            "proposer", "a majority accepted", "responding to the client", {"point": "proposer.reply.propose_ok:pre"}
+        ),
+        CrashStep("proposer", "responding to the client", "", {"point": "proposer.reply.propose_ok:post"}),
+        CrashStep("learner", "learning the value", "", {"event": "learned", "node": "n3"}),
+    ),
+    outcome=chosen_outcome,
+    reactions={
+        Proposed: "{nodes} proposed {value} in ballot {ballot[0]}.{ballot[1]}",
+        ProposalAccepted: "{nodes} accepted {value} in ballot {ballot[0]}.{ballot[1]}",
+        Remind: "at the next read, its learner asked the acceptors for the value",
+    },
+)
+
 PAXOS = Pattern(
     name="paxos",
     summary="Single-decree Paxos: proposers, acceptors and learners agree on one value",
@@ -586,6 +658,7 @@ PAXOS = Pattern(
         "adoption",
         "learned-is-chosen",
     ),
+    walkthrough=WALKTHROUGH,
     key_steps={
         Prepare: "prepare ballot {ballot}",
         Promise: "promise {ballot}, but I have accepted value {accepted.value} in {accepted.ballot}",

@@ -15,7 +15,9 @@ The legs of a request add up to zero, so the checks can tell when a pattern crea
 commit, TCC, sagas, the outbox and message transactions differ in how they apply all legs of a request, or none.
 """
 
-from typing import ClassVar
+from collections import ChainMap
+from collections.abc import Sequence
+from typing import Any, ClassVar
 
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import DatabaseOptions, Mode
@@ -256,3 +258,28 @@ async def read_balances(database: Database) -> dict[str, int]:
     async with database.transaction("audit") as transaction:
         rows = await transaction.scan("account/", int)
     return {key.removeprefix("account/"): balance for key, balance in rows.items()}
+
+
+# The transfer that the walkthroughs of all five patterns follow.
+
+
+WALKTHROUGH_AMOUNT = 10
+
+
+def one_transfer(node: str) -> list[dict[str, Any]]:
+    """Return a script that sends `node` one transfer between the accounts of two nodes."""
+    transfer = {"from": "a0", "to": "a1", "amount": WALKTHROUGH_AMOUNT}
+    return [{"at": "200ms", "node": node, "f": "transfer", "value": transfer}]
+
+
+def transfer_outcome(audits: Sequence[dict[str, int]]) -> str:
+    """Describe what became of `one_transfer`, according to the final audit of each node."""
+    balances = ChainMap(*audits)
+    opening = AccountOptions().balance
+    debit = opening - balances["a0"]
+    credit = balances["a1"] - opening
+    if debit == credit == WALKTHROUGH_AMOUNT:
+        return "transferred"
+    if debit == credit == 0:
+        return "not transferred"
+    return f"{debit} debited, but {credit} credited"

@@ -45,6 +45,7 @@ from chaosctl.node.pattern import (
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import (
@@ -618,6 +619,75 @@ def place_roles(nodes: list[str]) -> Placement:
     return {"broker": nodes[:1], "resource-manager": holders}
 
 
+WALKTHROUGH = Walkthrough(
+    introduction=("The producer n2 transfers money to the consumer n3, through the broker n1."),
+    script=accounts.one_transfer("n2"),
+    steps=(
+        CrashStep(
+            "producer", "receiving the request", "sending the half message", {"point": "resource-manager.rpc.half:pre"}
+        ),
+        CrashStep("broker", "receiving the half message", "saving the half message", {"point": "broker.half:pre"}),
+        CrashStep("broker", "saving the half message", "acknowledging the half message", {"point": "broker.half:post"}),
+        CrashStep(
+            "broker", "acknowledging the half message", "receiving the commit", {"point": "broker.reply.half_ok:post"}
+        ),
+        # Not the points of "local": a transfer within one node passes them too, and has no message.
+        CrashStep(
+            "producer",
+            "the broker saved its half message",
+            "its local commit",
+            {"point": "resource-manager.rpc.half:post"},
+            is_suggested=True,
+        ),
+        CrashStep(
+            "producer",
+            "its local commit",
+            "telling the broker to commit",
+            {"point": "resource-manager.send.end:pre"},
+            is_suggested=True,
+        ),
+        CrashStep(
+            "producer",
+            "telling the broker to commit",
+            "responding to the client",
+            {"point": "resource-manager.send.end:post"},
+        ),
+        CrashStep("producer", "responding to the client", "", {"point": "resource-manager.reply.transfer_ok:post"}),
+        CrashStep("broker", "receiving the commit", "saving the commit", {"point": "broker.commit:pre"}),
+        CrashStep("broker", "saving the commit", "delivering the message", {"point": "broker.commit:post"}),
+        CrashStep(
+            "broker", "delivering the message", "the acknowledgement", {"point": "broker.send.deliver_parcel:post"}
+        ),
+        CrashStep(
+            "consumer",
+            "receiving the message",
+            "its local commit",
+            {"point": "resource-manager.consume:pre"},
+            is_suggested=True,
+        ),
+        CrashStep(
+            "consumer",
+            "its local commit",
+            "acknowledging the message",
+            {"point": "resource-manager.consume:post"},
+            is_suggested=True,
+        ),
+        CrashStep("consumer", "acknowledging the message", "", {"point": "resource-manager.reply.consumed:post"}),
+        CrashStep("broker", "the acknowledgement", "marking the message as done", {"point": "broker.over:pre"}),
+        CrashStep("broker", "marking the message as done", "", {"point": "broker.over:post"}),
+    ),
+    outcome=accounts.transfer_outcome,
+    reactions={
+        Check: "the broker checked back",
+        End: 'the producer reported "{outcome}"',
+        Aborted: "the producer saved a rollback",
+        MessageWithdrawn: "the broker deleted the half message",
+        Deliver: "the broker delivered the message",
+        BranchCommitted: "{nodes} committed locally",
+        Absorbed: "the consumer ignored the duplicate",
+    },
+)
+
 MESSAGE_TRANSACTION = Pattern(
     name="message-transaction",
     summary="A broker hides a message until its transaction has committed, and asks for the outcome if none arrives",
@@ -635,6 +705,7 @@ MESSAGE_TRANSACTION = Pattern(
         "refusals-justified",
     ),
     work_fields=("gid", "message"),
+    walkthrough=WALKTHROUGH,
     key_steps={
         Half: "half message: the broker keeps it, but hides it",
         BranchCommitted: "commits its local transaction",

@@ -30,6 +30,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.node.shapes import Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
@@ -362,6 +363,51 @@ def place_roles(nodes: list[str]) -> Placement:
     return {"orchestrator": nodes[:1], "resource-manager": holders}
 
 
+WALKTHROUGH = Walkthrough(
+    introduction=(
+        "The coordinator (orchestrator) n1 transfers money in two steps: a debit at the participant n2, and then a "
+        "credit at the participant n3. It gives up a debit that times out, but retries the last step for ever."
+    ),
+    script=accounts.one_transfer("n1"),
+    steps=(
+        CrashStep("coordinator", "receiving the request", "logging the saga", {"point": "orchestrator.begin:pre"}),
+        CrashStep("coordinator", "logging the saga", "requesting the debit", {"point": "orchestrator.begin:post"}),
+        CrashStep("participant", "receiving the debit", "committing the debit", {"point": "resource-manager.step:pre"}),
+        CrashStep(
+            "participant", "committing the debit", "acknowledging the debit", {"point": "resource-manager.step:post"}
+        ),
+        CrashStep(
+            "coordinator", "the debit succeeded", "requesting the credit", {"point": "orchestrator.rpc.execute:post"}
+        ),
+        CrashStep(
+            "participant",
+            "receiving the credit",
+            "committing the credit",
+            {"point": "resource-manager.step:pre", "nth": 2},
+        ),
+        CrashStep(
+            "participant",
+            "committing the credit",
+            "acknowledging the credit",
+            {"point": "resource-manager.step:post", "nth": 2},
+        ),
+        CrashStep("coordinator", "the credit succeeded", "logging the saga's end", {"point": "orchestrator.end:pre"}),
+        CrashStep(
+            "coordinator", "logging the saga's end", "responding to the client", {"point": "orchestrator.end:post"}
+        ),
+        CrashStep("coordinator", "responding to the client", "", {"point": "orchestrator.reply.transfer_ok:post"}),
+    ),
+    outcome=accounts.transfer_outcome,
+    reactions={
+        Execute: "the coordinator resumed the saga, with a request to {nodes}",
+        Decided: 'the coordinator logged the outcome "{decision}"',
+        Compensate: "the coordinator retried the compensation",
+        Compensated: "{nodes} refunded the debit",
+        EmptyRollback: "{nodes} had nothing to undo (empty rollback)",
+        Absorbed: "{nodes} ignored the duplicate",
+    },
+)
+
 SAGA = Pattern(
     name="saga",
     summary="Steps that commit one by one. If one fails, the earlier ones are compensated",
@@ -377,6 +423,7 @@ SAGA = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    walkthrough=WALKTHROUGH,
     target_words={"coordinator": "orchestrator", "participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer half done, between its steps",

@@ -48,6 +48,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, Order, Transfer
@@ -444,6 +445,70 @@ def money_given_back(played: Played) -> int:
     return amount
 
 
+WALKTHROUGH = Walkthrough(
+    introduction=("The coordinator n1 transfers money from the participant n2 to the participant n3."),
+    script=accounts.one_transfer("n1"),
+    steps=(
+        CrashStep(
+            "coordinator",
+            "receiving the request",
+            "logging the transaction",
+            {"point": "transaction-manager.begin:pre"},
+        ),
+        CrashStep(
+            "coordinator", "logging the transaction", "sending any Try", {"point": "transaction-manager.begin:post"}
+        ),
+        CrashStep("participant", "receiving Try", "saving its reservation", {"point": "resource-manager.try:pre"}),
+        CrashStep("participant", "saving its reservation (Try)", "responding", {"point": "resource-manager.try:post"}),
+        CrashStep(
+            "coordinator",
+            "the first Try succeeded",
+            "sending the second Try",
+            {"point": "transaction-manager.rpc.try:post"},
+        ),
+        CrashStep(
+            "coordinator", "every Try succeeded", "saving its decision", {"point": "transaction-manager.decision:pre"}
+        ),
+        CrashStep(
+            "coordinator",
+            "saving its decision to commit",
+            "telling anyone",
+            {"point": "transaction-manager.decision:post"},
+        ),
+        CrashStep(
+            "coordinator",
+            "responding to the client",
+            "sending Confirm",
+            {"point": "transaction-manager.rpc.confirm:pre"},
+        ),
+        CrashStep(
+            "participant",
+            "acknowledging Try and receiving Confirm",
+            "confirming",
+            {"point": "resource-manager.confirm:pre"},
+        ),
+        CrashStep("participant", "confirming", "acknowledging Confirm", {"point": "resource-manager.confirm:post"}),
+        CrashStep(
+            "coordinator",
+            "the first Confirm succeeded",
+            "sending the second Confirm",
+            {"point": "transaction-manager.rpc.confirm:post"},
+        ),
+        CrashStep("coordinator", "every Confirm succeeded", "deleting its log record durably", {"event": "ended"}),
+    ),
+    outcome=accounts.transfer_outcome,
+    reactions={
+        Decided: "the coordinator decided to {decision}",
+        Confirm: "the coordinator sent Confirm to {nodes}",
+        Cancel: "the coordinator sent Cancel to {nodes}",
+        Confirmed: "{nodes} confirmed",
+        Cancelled: "{nodes} released the reservation",
+        EmptyRollback: "{nodes} had nothing to release (empty rollback)",
+        Absorbed: "{nodes} ignored the duplicate",
+    },
+    blocked="the reservation stayed open on {nodes}, without locks",
+)
+
 TCC = Pattern(
     name="tcc",
     summary="Try, Confirm, Cancel: nodes reserve money instead of locking rows",
@@ -461,6 +526,7 @@ TCC = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    walkthrough=WALKTHROUGH,
     key_steps={
         Try: "Try: reserve what this transaction needs",
         Reserved: "saves its Try, and keeps no lock: others can go on",

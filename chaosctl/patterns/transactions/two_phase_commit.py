@@ -47,6 +47,7 @@ from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.node.shapes import Countdown, Table
 from chaosctl.node.variables import only_in_play
+from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.accounts import AccountOptions, Audit, AuditOk, GuaranteedTransfer, Order, Transfer
@@ -653,6 +654,87 @@ def was_locked_for_a_second(played: Played) -> bool:
     return False
 
 
+WALKTHROUGH = Walkthrough(
+    introduction=("The coordinator n1 transfers money from the participant n2 to the participant n3."),
+    script=accounts.one_transfer("n1"),
+    steps=(
+        CrashStep(
+            "coordinator", "receiving the request", "sending any work", {"point": "transaction-manager.send.work:pre"}
+        ),
+        CrashStep(
+            "coordinator",
+            "sending a participant its work",
+            "the response",
+            {"point": "transaction-manager.send.work:post"},
+        ),
+        CrashStep(
+            "participant",
+            "doing its work, which locks the row",
+            "responding",
+            {"point": "resource-manager.rpc.worked:pre"},
+        ),
+        CrashStep(
+            "coordinator",
+            "all participants did their work",
+            "sending prepare",
+            {"point": "transaction-manager.reply.prepare:pre"},
+        ),
+        CrashStep(
+            "coordinator",
+            "sending the first prepare",
+            "sending the second prepare",
+            {"point": "transaction-manager.reply.prepare:post"},
+        ),
+        CrashStep(
+            "participant", "receiving prepare", "saving its prepared state", {"point": "resource-manager.prepare:pre"}
+        ),
+        CrashStep("participant", "saving its prepared state", "voting", {"point": "resource-manager.prepare:post"}),
+        CrashStep("participant", "voting yes", "receiving the decision", {"point": "resource-manager.reply.vote:post"}),
+        CrashStep(
+            "coordinator",
+            "all prepared and voted yes",
+            "saving its decision",
+            {"point": "transaction-manager.decision:pre"},
+        ),
+        CrashStep(
+            "coordinator",
+            "saving its decision to commit",
+            "telling anyone",
+            {"point": "transaction-manager.decision:post"},
+        ),
+        CrashStep(
+            "coordinator",
+            "responding to the client",
+            "sending commit",
+            {"point": "transaction-manager.send.commit:pre"},
+        ),
+        CrashStep(
+            "coordinator",
+            "sending the first commit",
+            "sending the second commit",
+            {"point": "transaction-manager.send.commit:post"},
+        ),
+        CrashStep("coordinator", "sending the last commit", "the acknowledgements", {"message": "commit", "to": "n3"}),
+        CrashStep("participant", "receiving commit", "committing", {"point": "resource-manager.commit-prepared:pre"}),
+        CrashStep(
+            "participant", "committing", "acknowledging the commit", {"point": "resource-manager.commit-prepared:post"}
+        ),
+        CrashStep("participant", "acknowledging the commit", "", {"point": "resource-manager.reply.committed:post"}),
+    ),
+    outcome=accounts.transfer_outcome,
+    reactions={
+        WorkUndone: "{nodes} rolled back the unprepared work",
+        Decided: "the coordinator decided to {decision}",
+        Inquire: "a participant in doubt asked for the decision",
+        Presumed: "the coordinator found no saved decision (presumed {decision})",
+        Commit: "the coordinator sent commit to {nodes}",
+        BranchCommitted: "{nodes} committed",
+        Aborted: "{nodes} rolled back",
+        Absorbed: "a repeated commit had no effect",
+    },
+    blocked="rows stayed locked on {nodes}",
+)
+
 TWO_PHASE_COMMIT = Pattern(
     name="two-phase-commit",
     summary="Two-phase commit (XA) with presumed abort: a transaction manager and accounts on several nodes",
@@ -669,6 +751,7 @@ TWO_PHASE_COMMIT = Pattern(
         "local-conservation",
         "refusals-justified",
     ),
+    walkthrough=WALKTHROUGH,
     key_steps={
         Prepare: "phase 1: prepare, and keep the rows locked",
         Vote: "vote {yes}",

@@ -23,6 +23,7 @@ from collections.abc import Iterator
 
 from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
+from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Compensated, MessageStored
@@ -37,6 +38,66 @@ def ignored_duplicates(played: Played) -> Iterator[CardLine]:
     if duplicates := played.reported("absorbed"):
         yield CardLine(f"{duplicates[-1]['node']} got a message twice, and applied it once.")
 
+
+WALKTHROUGH = Walkthrough(
+    introduction=(
+        "The producer n1 transfers money to the consumer n2. Its local commit saves both the debit and the message. "
+        "If the consumer stays down for longer than here, the relay runs out of tries, and reconciliation completes "
+        "the transfer instead."
+    ),
+    script=accounts.one_transfer("n1"),
+    steps=(
+        CrashStep(
+            "producer",
+            "receiving the request",
+            "its local commit",
+            {"point": "resource-manager.local:pre"},
+            is_suggested=True,
+        ),
+        CrashStep(
+            "producer",
+            "its local commit",
+            "responding to the client",
+            {"point": "resource-manager.local:post"},
+            is_suggested=True,
+        ),
+        CrashStep(
+            "producer",
+            "responding to the client",
+            "sending the message",
+            {"point": "resource-manager.send.deliver:pre"},
+        ),
+        CrashStep(
+            "producer", "sending the message", "the acknowledgement", {"point": "resource-manager.send.deliver:post"}
+        ),
+        CrashStep(
+            "consumer",
+            "receiving the message",
+            "its local commit",
+            {"point": "resource-manager.consume:pre"},
+            is_suggested=True,
+        ),
+        CrashStep(
+            "consumer",
+            "its local commit",
+            "acknowledging the message",
+            {"point": "resource-manager.consume:post"},
+            is_suggested=True,
+        ),
+        CrashStep("consumer", "acknowledging the message", "", {"point": "resource-manager.reply.delivered:post"}),
+        CrashStep(
+            "producer", "the acknowledgement", "marking the message as sent", {"point": "resource-manager.mark:pre"}
+        ),
+        CrashStep("producer", "marking the message as sent", "", {"point": "resource-manager.mark:post"}),
+    ),
+    outcome=accounts.transfer_outcome,
+    reactions={
+        Deliver: "the producer's relay delivered the message from its table",
+        BranchCommitted: "the consumer committed",
+        Absorbed: "the consumer found it in its inbox, and ignored the duplicate",
+    },
+    restart_after="500ms",  # While the relay still retries, so that the table shows the inbox at work.
+)
 
 OUTBOX = Pattern(
     name="outbox",
@@ -56,6 +117,7 @@ OUTBOX = Pattern(
         "refusals-justified",
     ),
     work_fields=("gid", "message"),
+    walkthrough=WALKTHROUGH,
     key_steps={
         MessageStored: "writes a message into its message table",
         BranchCommitted: "commits its local transaction",
