@@ -19,6 +19,7 @@ A transfer is complete in the end, however long its consumer is away. The price:
 the broker is down, no request that needs two nodes succeeds.
 """
 
+import math
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, NamedTuple
 
@@ -171,6 +172,16 @@ class Checked(Event):
     gid: str
 
     caption = "checks back"
+    is_milestone = True
+
+
+class GaveUp(Event):
+    """The broker got no outcome in `max_checks` check-backs, and discards the half message."""
+
+    gid: str
+    checks: int
+
+    caption = "gives up after check-back {checks}"
     is_milestone = True
 
 
@@ -406,8 +417,8 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
     operator has it delivered again. A delivery without an answer does not count, so a message waits for an absent
     consumer, as it does in RocketMQ, whose consumers pull.
 
-    The broker asks for a missing outcome for ever. RocketMQ discards the message after 15 times, and then the transfer
-    stays incomplete.
+    By default, the broker checks back for ever. With `max_checks` it discards the message in the end, as RocketMQ does
+    (`transactionCheckMax`). If the producer had committed, the transfer then stays incomplete.
 
     On disk: `message/`, `dead/` (dead letters) and `over/` (gids of messages that are done).
     """
@@ -470,9 +481,18 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
         await self.sleep(self.options.check_after)
         backoff = Backoff(self)
         sign_of_life = None
+        checks_left = self.options.max_checks or math.inf
         while (stored := self.stored(gid)) and stored.is_half:
+            if not checks_left:
+                self.emit(GaveUp(gid=gid, checks=self.options.max_checks), durable=True)
+                await self.mark_done(gid)
+                return
             await self.check(gid, stored.producer)
-            sign_of_life = await self.wait_for_next_try(backoff, stored.producer, sign_of_life)
+            checks_left -= 1
+            if checks_left:
+                sign_of_life = await self.wait_for_next_try(backoff, stored.producer, sign_of_life)
+            else:
+                await backoff.sleep()  # A sign of life must not shorten the time for the last response.
 
     async def check(self, gid: str, producer: str) -> None:
         """Ask the producer once."""
@@ -599,6 +619,10 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     """How long a producer waits for the broker."""
     check_after: Timeout = 0.15
     """Time until the broker asks for the outcome of a transaction."""
+    max_checks: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """Check-backs without a response after which the broker discards a half message, even if its transaction has
+    committed. 0 means no limit, and RocketMQ's default is 15. A restarted broker counts from the beginning.
+    """
     retry: Retry = 0.1
     """Time until the broker repeats a delivery or a check."""
     tries: Annotated[int, msgspec.Meta(ge=1)] = DEFAULT_TRIES
@@ -710,6 +734,7 @@ MESSAGE_TRANSACTION = Pattern(
         Half: "half message: the broker keeps it, but hides it",
         BranchCommitted: "commits its local transaction",
         Check: "check-back: did you commit?",
+        GaveUp: "discards the half message after check-back {checks}",
         End: "the producer tells the broker: {outcome}",
         Deliver: "the broker delivers the message",
     },

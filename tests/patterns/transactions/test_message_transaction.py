@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from chaosctl.support.units import NS_PER_MS
-from tests.patterns.runs import sent_messages, transfer, with_faults, with_script
+from tests.patterns.runs import crash_at, final_balances, sent_messages, transfer, with_faults, with_script
 
 RETRY_MS = 100  # The default time between the first two deliveries.
 SLOW_SYNC_MS = 200
@@ -110,3 +110,22 @@ def test_the_broker_delivers_at_once_when_it_hears_from_a_consumer_that_was_away
 
     assert 3110 < max(send_times(run, "deliver_parcel")) / NS_PER_MS < 3120
     assert len(run.events("message_done")) == 2
+
+
+@pytest.mark.parametrize("max_checks", [1, 2, 15])
+def test_a_broker_that_gives_up_loses_a_committed_message_after_its_last_check_back(simulate, max_checks):
+    run = simulate("message-transaction/broker-gives-up", overrides=[f"system.options.max_checks={max_checks}"])
+
+    assert "atomic-commit" in run.violated
+    assert len(send_times(run, "check")) == max_checks
+    assert final_balances(run) == {"a0": 90, "a1": 100}
+
+
+@pytest.mark.parametrize(("max_checks", "outage"), [(0, "15s"), (15, "5s"), (1, "30ms")])
+def test_no_message_is_lost_if_the_producer_is_back_for_the_last_check_back(simulate, max_checks, outage):
+    crash = with_faults(crash_at("n2/resource-manager.local:post", restart_after=outage))
+    run = simulate("message-transaction/broker-gives-up", overrides=[crash, f"system.options.max_checks={max_checks}"])
+
+    assert run.verdict == "pass", run.why
+    assert not run.events("gave_up")
+    assert final_balances(run) == {"a0": 90, "a1": 110}
