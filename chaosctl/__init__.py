@@ -26,6 +26,7 @@ _NAMES_BY_MODULE = {
         "RequestTimeout",
         "Retry",
         "Timeout",
+        "VulnerableStep",
         "majority",
     ],
     "node.role": ["Role"],

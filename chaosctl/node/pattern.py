@@ -162,6 +162,19 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         return 0.0
 
 
+class VulnerableStep(msgspec.Struct, frozen=True):
+    """The step at which a crash, a pause or a partition blocks a transaction for as long as the fault lasts."""
+
+    event: str
+    """The event by which a participant reports that a transaction has reached the step."""
+    metric: Literal["in-doubt-time", "convergence-time"]
+    """The metric that measures how long transactions stay there."""
+    coordinator: str
+    """The role that the participant then relies on. If no node has it, the participants rely on each other."""
+    left_by: tuple[Literal["send", "receive"], ...]
+    """Whether a message to that role ends the step, a message from it, or either. A one-way partition may spare it."""
+
+
 @dataclass(frozen=True)
 class Pattern:
     """A system under test, as `patterns/` declares it and `[system] pattern` names it."""
@@ -233,6 +246,8 @@ class Pattern:
     The first screen of a report always shows these metrics. For example, `{"in-doubt-time": "with rows locked"}` gives
     the line "in-doubt-time  2.1 s with rows locked".
     """
+    vulnerable_step: VulnerableStep | None = None
+    """Where a fault must hit a transaction to show the `price`. If a fault misses it, reports say how to aim."""
     work_fields: tuple[str, ...] = ("gid",)
     """The fields of messages and events that hold the ID of a transaction or a task.
 

@@ -16,6 +16,7 @@ without any has no value, rather than a count of 0.
 """
 
 from collections import Counter, defaultdict
+from itertools import chain
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.deliveries import dead_letters, final_message_states
@@ -30,7 +31,7 @@ from chaosctl.analysis.history.event_types.transactions import (
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FAULTS
-from chaosctl.analysis.history.transactions import transactions_of
+from chaosctl.analysis.history.transactions import branches_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
     Dimension,
@@ -78,16 +79,8 @@ class InDoubtTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time overall, per phase and per node; nothing if no transaction was prepared."""
-        all_doubts: list[Interval] = []
-        doubts_by_node: defaultdict[str, list[Interval]] = defaultdict(list)
-        for transaction in transactions_of(observed.recording).values():
-            for node, branch in transaction.branches.items():
-                if branch.doubt is None:
-                    continue
-                prepare, outcome = branch.doubt
-                doubt = observed.interval(prepare.time, outcome.time if outcome else None)
-                all_doubts.append(doubt)
-                doubts_by_node[node].append(doubt)
+        by_node = doubts_by_node(observed)
+        all_doubts = list(chain.from_iterable(by_node.values()))
         if not all_doubts:
             return []
 
@@ -95,7 +88,7 @@ class InDoubtTime:
         for phase in (BEFORE, FAULTS, AFTER):
             if parts := clip_to_phase(phase, all_doubts, observed):
                 values.append(longest_duration(observed, parts, phase=phase))
-        for node, doubts in sorted(doubts_by_node.items()):
+        for node, doubts in sorted(by_node.items()):
             values.append(longest_duration(observed, doubts, node=node, total=_total_seconds(doubts)))
         return values
 
@@ -191,6 +184,16 @@ class DeadLetters:
         dead_at_end = dead_letters(observed.recording)
         ever_dead = {event.message for event in events_of(observed.recording, DeadLettered, Parked)}
         return [MeasuredValue(len(dead_at_end), samples=len(stored_messages), extra={"ever": len(ever_dead)})]
+
+
+def doubts_by_node(observed: Observed) -> dict[str, list[Interval]]:
+    """Return the times in which each participant was in doubt."""
+    doubts: defaultdict[str, list[Interval]] = defaultdict(list)
+    for branch in branches_of(observed.recording):
+        if branch.doubt is not None:
+            prepare, outcome = branch.doubt
+            doubts[branch.node].append(observed.interval(prepare.time, outcome.time if outcome else None))
+    return doubts
 
 
 def _total_seconds(intervals: list[Interval]) -> float:

@@ -144,6 +144,12 @@ class Compensated(Event):
     cells = {"own part": "compensated"}
 
 
+class PartlyCommitted(Event):
+    """A participant committed its part of a transaction, and another participant's part is still missing."""
+
+    gid: str
+
+
 class Absorbed(Event):
     """A request or message came again, and had no effect."""
 

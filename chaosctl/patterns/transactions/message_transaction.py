@@ -42,6 +42,7 @@ from chaosctl.node.pattern import (
     Retry,
     Timeout,
     Variants,
+    VulnerableStep,
 )
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.node.shapes import Countdown, Table
@@ -72,6 +73,7 @@ from chaosctl.patterns.transactions.events import (
     MessageDone,
     MessageStored,
     Outcome,
+    PartlyCommitted,
     Redelivered,
     cause_of,
     error_code_of,
@@ -320,6 +322,8 @@ class ResourceManager(Role["MessageTransactionOptions"]):
             )
             self.emit(AcceptedTransfer(gid=forward.gid, legs=forward.legs), durable=True)
             accounts.record_effects(self, forward.gid, legs_by_node[self.node_id])
+            if len(legs_by_node) > 1:
+                self.emit(PartlyCommitted(gid=forward.gid), durable=True)
 
     async def outcome_or_rollback(self, gid: str, cause: str) -> LocalOutcome:
         """Return the outcome of a local transaction. If there is none yet, roll it back for this cause.
@@ -743,6 +747,9 @@ MESSAGE_TRANSACTION = Pattern(
         "convergence-time": "with a transfer half done, until it was delivered",
         "fractured-reads": "of the audits saw half a transfer",
     },
+    vulnerable_step=VulnerableStep(
+        event="partly_committed", metric="convergence-time", coordinator="broker", left_by=("send",)
+    ),
     options=MessageTransactionOptions,
     placement=place_roles,
     dedicated_role="broker",

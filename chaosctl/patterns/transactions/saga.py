@@ -25,7 +25,16 @@ import msgspec
 
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Pattern,
+    Placement,
+    Retry,
+    Timeout,
+    Variants,
+    VulnerableStep,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.node.shapes import Table
@@ -45,6 +54,7 @@ from chaosctl.patterns.transactions.events import (
     EmptyRollback,
     Ended,
     Outcome,
+    PartlyCommitted,
     cause_of,
     error_code_of,
 )
@@ -280,6 +290,8 @@ class ResourceManager(Role["SagaOptions"]):
             await transaction.put(f"effects/{request.gid}", request.effects)
             await transaction.put(f"fence/{request.gid}", Fence.EXECUTED)
             accounts.record_effects(self, request.gid, request.effects)
+            if sum(request.effects.values()) < 0:  # A later step gives what this one has taken.
+                self.emit(PartlyCommitted(gid=request.gid), durable=True)
 
     def is_suspended(self, fence: Fence | None) -> bool:
         """Return whether the step comes after its compensation. Seata calls such a step suspended."""
@@ -429,6 +441,9 @@ SAGA = Pattern(
         "convergence-time": "with a transfer half done, between its steps",
         "fractured-reads": "of the audits saw half a transfer",
     },
+    vulnerable_step=VulnerableStep(
+        event="partly_committed", metric="convergence-time", coordinator="orchestrator", left_by=("send", "receive")
+    ),
     options=SagaOptions,
     placement=place_roles,
     grace=1.5,

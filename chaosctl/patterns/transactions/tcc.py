@@ -43,7 +43,16 @@ from chaosctl.node.backoff import Backoff
 from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Pattern,
+    Placement,
+    Retry,
+    Timeout,
+    Variants,
+    VulnerableStep,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import Role, Transaction
 from chaosctl.node.shapes import Countdown, Table
@@ -538,6 +547,9 @@ TCC = Pattern(
     },
     target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
     price={"in-doubt-time": "with money reserved, but no row locked"},
+    vulnerable_step=VulnerableStep(
+        event="prepared", metric="in-doubt-time", coordinator="transaction-manager", left_by=("receive",)
+    ),
     options=TccOptions,
     placement=place_roles,
     grace=1.5,

@@ -42,7 +42,16 @@ from chaosctl.node.challenge import Challenge, Played, Remedy
 from chaosctl.node.database import PreparedTransaction
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError, TimerSetting
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Placement, Retry, Timeout, Variants
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    AlwaysAnswering,
+    Pattern,
+    Placement,
+    Retry,
+    Timeout,
+    Variants,
+    VulnerableStep,
+)
 from chaosctl.node.requests import claim_request
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.node.shapes import Countdown, Table
@@ -764,6 +773,9 @@ TWO_PHASE_COMMIT = Pattern(
     },
     target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
     price={"in-doubt-time": "with rows locked in doubt"},
+    vulnerable_step=VulnerableStep(
+        event="prepared", metric="in-doubt-time", coordinator="transaction-manager", left_by=("receive",)
+    ),
     options=TwoPhaseCommitOptions,
     placement=place_roles,
     grace=1.5,

@@ -123,7 +123,7 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     lines.append("")
     about_details = DETAILS_LEGEND if details else DETAILS_HINT
     for paragraph in (legend(document, table, about_details), *column_notes(document)):
-        lines += wrapper.wrap(paragraph)
+        lines += wrap_text(paragraph, width, subsequent_indent="  ").splitlines()
     return "\n".join(line.rstrip() for line in lines)
 
 
@@ -192,12 +192,14 @@ def opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[
 
 
 def column_notes(document: CompareDocument) -> Iterator[str]:
-    """Yield notes for each column: an example of every verdict other than pass, disturbed runs, and worker crashes."""
+    """Yield notes for each column: every verdict other than pass, faults that missed, disturbed runs and crashes."""
     for column in document["columns"]:
         label = printable(label_text(column["label"]))
         for verdict, example in column["why"].items():
             if verdict != "pass" and "range" not in document:  # The answer for a range already says what fails.
                 yield f"{label}: {verdict}, seed {example['seed']}: {printable(example['why'])}"
+        if misses := column["missed_step"]:
+            yield f"{label}: {printable(misses)}"
         if count := column["disturbed"]:
             yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
         if crashes := column["died"]:

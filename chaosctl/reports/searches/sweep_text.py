@@ -24,6 +24,7 @@ from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
 from chaosctl.experiment.values import toml_text
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
+from chaosctl.reports.terminal.parts import wrap_text
 from chaosctl.reports.wording.commands import rerun_command
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
@@ -59,7 +60,7 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     lines += [f"  {line}" for line in summary(document)]
     lines.append(f"  Tested: {tested_line(document)}")
     for line in coverage(document):
-        lines.append(fill(line, width, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False))
+        lines.append(wrap_text(f"  {line}", width, subsequent_indent="    "))
     lines += seed_lines(document, width)
     lines += _metrics_table(document, width)
     return "\n".join(lines)

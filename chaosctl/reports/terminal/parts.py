@@ -6,6 +6,7 @@ Everything is Rich `Text`, never markup, so brackets in a node's output are not 
 symbol or word that says the same.
 """
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from textwrap import wrap
 
@@ -167,9 +168,10 @@ def unwrapped_line(text: str, style: str = "") -> Text:
     return Text(text, style=style, no_wrap=True, overflow="ignore")
 
 
-def wrap_text(text: str, width: int) -> str:
-    """Wrap text without separating a number from its unit, as in "103 ms"."""
-    lines = wrap(glue_units(text), max(10, width), break_on_hyphens=False)
+def wrap_text(text: str, width: int, subsequent_indent: str = "") -> str:
+    """Wrap text without separating a number from its unit, as in "103 ms", or breaking a trigger to copy."""
+    text = re.sub(r"when = \{.*?\}", lambda trigger: trigger[0].replace(" ", "\N{NO-BREAK SPACE}"), text)
+    lines = wrap(glue_units(text), max(10, width), subsequent_indent=subsequent_indent, break_on_hyphens=False)
     return "\n".join(lines).replace("\N{NO-BREAK SPACE}", " ")
 
 

@@ -254,7 +254,12 @@ class PatternSubject(Subject):
                 info.timing, settle_needed_ns=to_ns(self.default_settle_s(workload)), recovery=self._recovery_s
             ),
             setup=replace(info.setup, sees_disks=not self.databases, records_causes=True),
-            contract=replace(info.contract, price=dict(self.pattern.price), always_answers=self.always_answers),
+            contract=replace(
+                info.contract,
+                price=dict(self.pattern.price),
+                vulnerable_step=self.pattern.vulnerable_step,
+                always_answers=self.always_answers,
+            ),
         )
         return self._with_vocabulary(self._with_quorums(info, options))
 

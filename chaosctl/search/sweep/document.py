@@ -10,6 +10,7 @@ from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION
 from chaosctl.analysis.history.files.measurements import MetricKey
 from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
 from chaosctl.analysis.metrics import load, position_in_reports
+from chaosctl.analysis.metrics.vulnerable_step import describe_misses
 from chaosctl.experiment.system_text import system_with_options
 from chaosctl.node.pattern import Tolerated
 from chaosctl.runner.subjects import subject_of
@@ -57,7 +58,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "seeds": len(state.results) + len(state.worker_crashes),
         "runs": dict(runs_by_kind),
         "untried_single_faults": untried_single_faults,
-        "notes": state.notes,
+        "notes": _notes(state),
         "earlier": state.resumed_count,
         "passed": len(state.with_verdict("pass")),
         "failed": len(state.with_verdict("fail")),
@@ -81,6 +82,13 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "seeds_per_s": seeds_per_s,
         "simulated_s_per_s": simulated_s_per_s,
     }
+
+
+def _notes(state: Sweep) -> list[str]:
+    misses = describe_misses([result.missed_step for result in state.results])
+    if not misses or state.options.is_exploration:  # The user cannot aim the faults that `explore` draws.
+        return state.notes
+    return [*state.notes, f"Note: {misses}"]
 
 
 def _system_text(state: Sweep) -> str:

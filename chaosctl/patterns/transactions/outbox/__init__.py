@@ -22,7 +22,7 @@ directly, unless an experiment gives a node the role `broker` (broker.py).
 from collections.abc import Iterator
 
 from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants, VulnerableStep
 from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
@@ -134,6 +134,9 @@ OUTBOX = Pattern(
         "convergence-time": "with a transfer half done, until it was relayed",
         "fractured-reads": "of the audits saw half a transfer",
     },
+    vulnerable_step=VulnerableStep(
+        event="message_stored", metric="convergence-time", coordinator="broker", left_by=("send",)
+    ),
     options=OutboxOptions,
     optional_roles=("broker",),
     single_node_roles=("broker",),
