@@ -7,6 +7,7 @@
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.
 A cell is the median of the seeds. If the place ends in `/spread`, it is their lowest and highest value.
+A table of crashes is the short version of "what if it crashes here?" in `chaosctl list patterns NAME`.
 An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
 part up to the next command. Tests fail if a page is out of date, or if a sentence of the guide no longer follows from
 its table (tests/cli/test_results.py).
@@ -21,6 +22,8 @@ import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -38,7 +41,12 @@ TABLE = re.compile(
     r"<!-- table\n(?P<rows>(?:.+\|.+\n)+)-->\n(?P<written>(?:\|.*\n)*)(?=<!-- end -->$)",
     re.MULTILINE,
 )
+CRASHES = re.compile(
+    r"^    (?P<command>chaosctl list patterns .+)\n\n<!-- crashes -->\n(?P<written>(?:\|.*\n)*)(?=<!-- end -->$)",
+    re.MULTILINE,
+)
 CONSOLE = re.compile(r"^```console\n\$ (?P<command>chaosctl .+)\n(?P<written>(?:(?!```).*\n)*)(?=```$)", re.MULTILINE)
+BLOCKS = (TABLE, CRASHES, CONSOLE)
 FILE_TO_SAVE = re.compile(r"(?:Save it as|保存为) `(.+?)`.\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
 
@@ -52,6 +60,7 @@ class Shown:
     written: tuple[str, ...]
     rows: tuple[tuple[str, str], ...]
     """The (label, "metric/phase/slice") of each table row. Empty for an output."""
+    is_crash_table: bool
 
     @property
     def needs_many_runs(self) -> bool:
@@ -62,6 +71,9 @@ class Shown:
         """Run the command, and return the lines that the page should have."""
         if self.rows:
             return _table(json.loads(_output(f"{self.command} --json")), self.rows)
+        if self.is_crash_table:
+            (pattern,) = json.loads(_output(f"{self.command} --json"))["patterns"]
+            return _crash_table(pattern["crashes"]["rows"])
         lines = [line.rstrip() for line in _output(self.command, self.page).splitlines()]
         ends = [number for number, line in enumerate(lines, 1) if line.startswith("  Next:")]
         return lines[: ends[0]] if ends else lines
@@ -70,14 +82,18 @@ class Shown:
 def shown(page: Path) -> list[Shown]:
     """Return the tables and outputs of a page, in its order."""
     text = page.read_text(encoding="utf-8")
-    matches = sorted([*TABLE.finditer(text), *CONSOLE.finditer(text)], key=lambda match: match.start())
+    matches: list[re.Match[str]] = []
+    for block in BLOCKS:
+        matches += block.finditer(text)
+    matches.sort(key=lambda match: match.start())
     return [_shown(page, match) for match in matches]
 
 
 def _shown(page: Path, match: re.Match[str]) -> Shown:
     rows = match["rows"].splitlines() if "rows" in match.re.groupindex else []
     labels = (tuple(part.strip() for part in row.rsplit("|", 1)) for row in rows)
-    return Shown(page, match["command"], tuple(match["written"].splitlines()), tuple(labels))  # type: ignore[arg-type]
+    written = tuple(match["written"].splitlines())
+    return Shown(page, match["command"], written, tuple(labels), match.re is CRASHES)  # type: ignore[arg-type]
 
 
 def arguments(command: str) -> list[str]:
@@ -117,6 +133,22 @@ def _table(document: dict[str, Any], rows: Sequence[tuple[str, str]]) -> list[st
     return [f"| {' | '.join(line)} |" for line in lines]
 
 
+def _crash_table(rows: Sequence[dict[str, Any]]) -> list[str]:
+    """Return the steps of each actor, with one line for adjacent steps that have the same outcome."""
+    lines = [["who crashes", "after", "and before", "outcome", "the client sees"], ["---"] * 5]
+    for actor in dict.fromkeys(map(itemgetter("actor"), rows)):
+        own_rows = [row for row in rows if row["actor"] == actor]
+        for outcome, group in groupby(own_rows, _crash_outcome):
+            steps = list(group)
+            responses = dict.fromkeys(step["client"] for step in steps)
+            lines.append([actor, steps[0]["after"], steps[-1]["before"] or "-", outcome, " or ".join(responses)])
+    return [f"| {' | '.join(line)} |" for line in lines]
+
+
+def _crash_outcome(row: dict[str, Any]) -> str:
+    return f"{row['outcome']}; others wait for the restart" if row["blocked"] else row["outcome"]
+
+
 def _verdict(column: dict[str, Any]) -> str:
     seeds = sum(column["verdicts"].values())
     return ", ".join(
@@ -140,7 +172,9 @@ def write(page: Path, word: str, *, only_outputs: bool) -> None:
             print(entry.command, file=sys.stderr, flush=True)
             replace = _replacement(entry, entry.today())
             text = page.read_text(encoding="utf-8")
-            page.write_text(CONSOLE.sub(replace, TABLE.sub(replace, text)), encoding="utf-8")
+            for block in BLOCKS:
+                text = block.sub(replace, text)
+            page.write_text(text, encoding="utf-8")
 
 
 def _replacement(entry: Shown, lines: Sequence[str]) -> Callable[[re.Match[str]], str]:

@@ -16,7 +16,7 @@ import pytest
 from chaosctl.experiment.library import experiment_names, find_experiment
 from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions
 from scripts.draw_report import PICTURES
-from scripts.write_tables import CONSOLE, MORE_TABLES, TABLE, arguments
+from scripts.write_tables import CONSOLE, CRASHES, MORE_TABLES, TABLE, arguments
 
 CHAPTERS = sorted((Path(__file__).parents[2] / "docs" / "guide").glob("[a-z]*.md"))
 GUIDE = "".join(chapter.read_text("utf-8") for chapter in (*CHAPTERS, MORE_TABLES))
@@ -31,7 +31,7 @@ NOT_PROSE = re.compile(
 def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter):
     for section in chapter.read_text("utf-8").split("\n## "):
         title = section.partition("\n")[0]
-        sources = [block["written"] for kind in (TABLE, CONSOLE) for block in kind.finditer(section)]
+        sources = [block["written"] for kind in (TABLE, CRASHES, CONSOLE) for block in kind.finditer(section)]
         for command in re.findall(r"^(?:    |\$ )(chaosctl .+)", section, re.MULTILINE):
             sources += [settings_of(word) for word in arguments(command) if "/" in word]
         sources.append(calculated_numbers().get(title, ""))
