@@ -659,19 +659,18 @@ WALKTHROUGH = Walkthrough(
         CrashStep(
             "broker", "acknowledging the half message", "receiving the commit", {"point": "broker.reply.half_ok:post"}
         ),
-        # Not the points of "local": a transfer within one node passes them too, and has no message.
         CrashStep(
             "producer",
             "the broker saved its half message",
             "its local commit",
-            {"point": "resource-manager.rpc.half:post"},
+            {"point": "resource-manager.local:pre"},
             is_suggested=True,
         ),
         CrashStep(
             "producer",
             "its local commit",
             "telling the broker to commit",
-            {"point": "resource-manager.send.end:pre"},
+            {"point": "resource-manager.local:post"},
             is_suggested=True,
         ),
         CrashStep(
