@@ -129,6 +129,10 @@ counterexamples: $(VENV)/.developer  ## Run every broken variant and mutant thro
 mutation: $(VENV)/.developer  ## Count random mutations of the patterns and the judge that go undetected (MUTANTS="--subject judge --count 100").
 	$(BIN)/python -m tests.mutants.mutation $(MUTANTS)
 
+.PHONY: mutation-core
+mutation-core: $(VENV)/.developer  ## Count random mutations of faults, metrics and verdicts that the tests of CI miss (MUTANTS).
+	$(BIN)/python -m tests.mutants.core $(MUTANTS) -- tests
+
 browser:  ## Install Chromium on Debian. Without it, the tests of HTML reports are skipped.
 	@command -v chromium >/dev/null && command -v chromedriver >/dev/null || \
 		{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
