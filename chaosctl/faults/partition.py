@@ -161,7 +161,7 @@ class Partition(Fault):
         if any(is_leader_missing(target, control) for target in (group_members, self.target, self.source, self.dest)):
             return "no node was leader"
 
-        layout = self._lay_out(control)
+        layout = self._lay_out(occurrence, control)
         occurrence.targets = list(layout.targets)
         occurrence.groups = list(layout.sides)
         occurrence.cuts = [[source, dest] for source, dest in layout.cuts]
@@ -214,7 +214,7 @@ class Partition(Fault):
     def remark(self, hit: Hit, label: str) -> str:
         return "blocked"
 
-    def _lay_out(self, control: Control) -> _ResolvedPartition:
+    def _lay_out(self, occurrence: Occurrence, control: Control) -> _ResolvedPartition:
         if self.groups is not None:
             groups = resolve_groups(self.groups, control)
             return _ResolvedPartition(cuts_between(groups), sides=_disjoint_sides(groups, control))
@@ -224,7 +224,7 @@ class Partition(Fault):
             return self._lay_out_link(control)
         if self.shape == "ring":
             return _ResolvedPartition(ring_cuts(_shuffled(list(control.nodes), control)))
-        return self._lay_out_around_target(control)
+        return self._lay_out_around_target(occurrence, control)
 
     def _lay_out_one_way(self, control: Control) -> _ResolvedPartition:
         """Block one direction. A missing `from` or `to` means all other nodes."""
@@ -251,9 +251,10 @@ class Partition(Fault):
             sort_nodes(receivers, control) + _client_regions_at(dest, source, control),
         )
 
-    def _lay_out_around_target(self, control: Control) -> _ResolvedPartition:
+    def _lay_out_around_target(self, occurrence: Occurrence, control: Control) -> _ResolvedPartition:
         """Build one of the shapes that have a target. The other nodes take their places in random order."""
-        targets = resolve_target("random" if self.target is None else self.target, control)
+        default = occurrence.firing_node(control.nodes) if self.shape == "isolate" else None
+        targets = resolve_target(self.target or default or "random", control)
         regions = named_regions(self.target, control) if self.shape == "isolate" else []
         if not targets and not regions:
             return _ResolvedPartition(cuts=[])

@@ -62,10 +62,10 @@ class RoleCalls:
         node = self._node
         point = Point.of_message(self._role, "send", type(body))
         if node.points.count(point.pre):
-            await node.points.act(point.pre)
+            await node.points.act(point.pre, dest)
         node.transmit(node.encoder.encode_request(dest, body, self._id_for_send(body)))
         if node.points.count(point.post):
-            await node.points.act(point.post)
+            await node.points.act(point.post, dest)
 
     async def reply(self, request: Message, body: Message) -> None:
         node = self._node
@@ -78,16 +78,16 @@ class RoleCalls:
             self.emit(AnsweredEarly(answer=tag_of(type(body))))
 
         if node.points.count(point.pre):
-            await node.points.act(point.pre)
+            await node.points.act(point.pre, request.src)
         node.transmit(node.encoder.encode_reply(request.src, body, request.msg_id))
         if node.points.count(point.post):
-            await node.points.act(point.post)
+            await node.points.act(point.post, request.src)
 
     async def rpc(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> MessageT:
         point = Point.of_message(self._role, "rpc", type(body))
-        await self._node.points.reach(point.pre)
+        await self._node.points.reach(point.pre, dest)
         message = await self._exchange(dest, body, timer, answer)
-        await self._node.points.reach(point.post)
+        await self._node.points.reach(point.post, dest)
 
         if isinstance(message, answer):
             return message

@@ -72,6 +72,21 @@ def test_role_means_the_sender_or_else_the_receiver_or_else_all(source: str, des
     assert hits(run) == [expected]
 
 
+def test_role_means_the_receiver_at_the_point_of_a_message_too() -> None:
+    run = FakeRun(crash_at("manager.send.accept:post", target="acceptor"))
+    run.schedule.saw_point("n1", "manager.send.accept:post", "n4")
+    assert hits(run) == [["n4"]]
+
+
+@pytest.mark.parametrize("sender", ["n2", "n3", "n4"])
+@pytest.mark.parametrize("keys", [{"kind": "crash", "target": "follower"}, {"kind": "partition", "shape": "isolate"}])
+def test_node_that_fired_is_hit_rather_than_a_random_one(keys: dict[str, str], sender: str) -> None:
+    run = FakeRun(keys | {"when": {"message": "accept"}})
+    run.emit("n1", "became_leader")
+    run.send(sender, "n1")
+    assert hits(run) == [[sender]]
+
+
 def test_standby_is_whoever_is_that_when_the_trigger_fires() -> None:
     run = FakeRun(crash_at(POINT, target="standby"))
     run.control.failover_group = ("n1", "n2")

@@ -144,10 +144,10 @@ def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
     node.initialize()
 
     node.send({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
-    assert node.wait_for("point_reached")["nth"] == 1
+    assert node.wait_for("point_reached")["point"] == "acceptor.reply.promise:pre"
     status, rest, stderr = node.close()
     assert (status, rest) == (-signal.SIGKILL, "")
-    assert "acceptor.reply.promise:pre#1" in stderr
+    assert "acceptor.reply.promise:pre" in stderr
 
 
 @pytest.mark.thorough

@@ -244,5 +244,5 @@ def test_urgent_line_reaches_a_paused_node_whose_inbox_is_full() -> None:
             pass
         simulation.deliver_urgent("n1", b"urgent")
 
-    simulate(scenario, lambda _launch, _host: SimpleNamespace(receive=received.append))
+    simulate(scenario, lambda _host: SimpleNamespace(receive=received.append))
     assert received == [b"urgent"]
