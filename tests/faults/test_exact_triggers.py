@@ -138,3 +138,9 @@ def test_stall_holds_only_its_task(simulate):
     script = with_script(transfer(1), transfer(2, "a2", "a3", at="300ms"))
     operations = simulate(XA, 1, [script, with_faults(fault)]).finished.recording.operations
     assert [row.value["amount"] for row in operations if row.type == "ok" and row.f == "transfer"] == [2, 1]
+
+
+@pytest.mark.thorough
+def test_crash_of_the_first_leader_at_its_election_gets_a_verdict(simulate):
+    fault = {"kind": "crash", "when": {"event": "became_leader"}, "restart_after": "50ms"}
+    assert simulate('duration = "1s"\nsystem.pattern = "raft"', 1, [with_faults(fault)]).verdict.verdict == "pass"

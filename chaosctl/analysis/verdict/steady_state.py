@@ -112,10 +112,10 @@ def _window_before(recording: Recording, fault_ns: int) -> _SteadyWindow:
 def _may_hit_startup(recording: Recording, fault: FaultRow) -> bool:
     """Return whether the experiment lets a fault start before the system serves.
 
-    Such a fault starts at once, or it was "armed": it waited for a trigger, which can come at any time.
+    Such a fault starts at once, or it waited for a trigger, which can come at any time.
     """
     was_armed = any(row.phase == "armed" and row.occurrence == fault.occurrence for row in recording.faults)
-    return fault.time <= IMMEDIATE_FAULT_NS or was_armed
+    return fault.time <= IMMEDIATE_FAULT_NS or was_armed or bool(fault.trigger)
 
 
 def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator[str]:
