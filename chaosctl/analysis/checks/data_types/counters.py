@@ -32,10 +32,10 @@ MAX_SUMS = 100_000
 
 
 class CounterSums:
-    """Every read of a counter is a possible sum. The final reads contain every acknowledged add.
+    """The final reads of a counter contain every acknowledged add, and no read is out of bounds.
 
-    If +1 was acknowledged, +2 timed out and +4 failed, a final read must return 1 or 3. A read may miss adds that run
-    at the same time as the read.
+    If +1 was acknowledged, +2 timed out and +4 failed, a final read must return 1 or 3. An earlier read need only lie
+    between the lowest and the highest sum of the adds that were sent by then.
     """
 
     harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
@@ -124,7 +124,7 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
             return overdue_in_final_read(recording, read, added_ns, violated(why, evidence, **counts))
     if unread:
         return too_few_final_reads(recording, why_unread(unread))
-    return passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
+    return passed(f"The final reads have every acknowledged add, and all {len(reads)} reads are in bounds.", **counts)
 
 
 def _possible_sums(base: int, optional: list[int]) -> set[int] | None:
@@ -140,36 +140,35 @@ def _possible_sums(base: int, optional: list[int]) -> set[int] | None:
 def _find_stale_read(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:
     """Compare each read with the lowest value that the counter can have had when the read began.
 
-    The counter only grows. So a read must return at least the highest earlier read, and at least the sum of the
-    acknowledged adds. An indeterminate add raises that sum too, once a read has shown that it took effect:
+    The counter only grows. So a read must return at least the initial value or any earlier read, plus the adds that
+    were both sent and acknowledged in between:
 
         add 5: no answer
-        read 5              no successful add explains this, so the 5 took effect
+        read 5              the 5 took effect
         add 1: ok
         read 5              stale: the counter is at least 5 + 1
 
     `adds` has only the successful adds. The loop visits the request and the answer of each call in the order of time.
     """
     rows = [(row, call) for call in (*adds, *reads) for row in call.rows]
-    sent_total = initial
-    acknowledged_total = initial
-    highest_read = initial
-    # How much the indeterminate adds are proven to have added. This is the largest amount by which a read exceeded the
-    # sum of the successful adds that had been sent by then.
-    proven_extra = 0
+    lowest = initial
+    # For each add in flight, by the row of its request: the same bound, from only the reads that ended before that row.
+    # Those reads cannot include the add, so its acknowledgement raises their bound.
+    lowest_before: dict[int, int] = {}
     for row, call in sorted(rows, key=lambda pair: pair[0].index):
         match row.f, row.type:
             case "add", "invoke":
-                sent_total += call.invoked.value
+                lowest_before[row.index] = lowest
             case "add", "ok":
-                acknowledged_total += call.invoked.value
+                with_add = lowest_before.pop(call.invoked.index) + call.invoked.value
+                lowest = max(lowest, with_add)
+                for index, bound in lowest_before.items():
+                    is_older = index < call.invoked.index
+                    lowest_before[index] = bound + call.invoked.value if is_older else max(bound, with_add)
             case "read", "ok":
-                highest_read = max(highest_read, call.result)
-                proven_extra = max(proven_extra, call.result - sent_total)
-            case "read", "invoke":
-                lowest = max(highest_read, acknowledged_total + proven_extra)
-                if call.result < lowest:
-                    answer = f"{call.last.node} returned {call.result}"
-                    why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
-                    return violated(why, operation_evidence(call.last, answer))
+                lowest = max(lowest, call.result)
+            case "read", "invoke" if call.result < lowest:
+                answer = f"{call.last.node} returned {call.result}"
+                why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
+                return violated(why, operation_evidence(call.last, answer))
     return None

@@ -12,14 +12,18 @@ For example, after "a" and then "b" were enqueued and acknowledged, one client d
     a, a, b        a is *duplicated*, which `total-queue` allows
     b, a           a is *overtaken*, which `total-queue` allows
 
-A *drain* is an operation that dequeues until the queue is empty, and returns all messages that it took.
+A *drain* is an operation that dequeues until the queue is empty, and returns all messages that it took, in order.
+The messages that the queue holds at the start count as acknowledged, one after the other, before the first operation.
 """
 
 import re
-from bisect import bisect_left
-from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Hashable
 from dataclasses import dataclass, field
+from heapq import heappop, heappush
+from itertools import pairwise
+from math import inf
+from operator import attrgetter
 from typing import Any, NamedTuple, Self
 
 from msgspec.structs import replace
@@ -30,20 +34,21 @@ from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, caller_name, operati
 from chaosctl.analysis.checks.linearizability.models import Model, Queue
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.checks.values import hashable
-from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_answers, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, untested, violated
 
-EMPTY_QUEUE_ERROR = re.compile(r"empty|exhausted|no.?messages?|nothing", re.IGNORECASE)
-"""Errors with which a failed dequeue reports an empty queue."""
+EMPTY_QUEUE_ERROR = re.compile(r"(queue.?(is.)?)?empty|empty.?queue|exhausted|no.?messages?|nothing", re.IGNORECASE)
+"""The whole errors with which a dequeue reports an empty queue. "exhausted" is from Jepsen's test of RabbitMQ."""
 
 
 class TotalQueue:
     """Every acknowledged message leaves the queue, and no unknown one does.
 
     Repeated and reordered messages are counted but do not fail this check. Use `fifo-queue` for queues that promise
-    more. A message is lost if a later dequeue found the queue empty.
+    more. A message is lost if a later dequeue found the queue empty: it returned null, or it failed without an error
+    or with one that says only this, such as `empty`. Initial messages count as acknowledged.
     """
 
     harm = Harm("message lost or invented", counted_as=("lost-writes",), is_main=False)
@@ -56,7 +61,7 @@ class TotalQueue:
 
     def judge(self, recording: Recording) -> CheckResult:
         queues = _queue_histories(recording, self._model)
-        tally = QueueTally.of(recording, queues)
+        tally = QueueTally.of(queues)
         result = self.find_violation(tally) or _judge_completeness(recording, queues, tally)
         return replace(result, counts=tally.counts(), tells_loss=tally.lost_count > 0)
 
@@ -66,13 +71,14 @@ class TotalQueue:
             return _report_invented(tally.invented[0])
         if tally.lossy_queues:
             return _report_lost(tally)
-        if tally.lost_initial:
-            return violated(f"{value_text(tally.lost_initial[0])} was in the queue at the start, and never came out.")
         return None
 
 
 class FifoQueue(TotalQueue):
-    """Every acknowledged message leaves the queue once, and in order."""
+    """Every acknowledged message leaves the queue once, and in order.
+
+    If the order depends on which of several equal messages a client received, the result may be unknown.
+    """
 
     harm = Harm("message lost, doubled or out of order", counted_as=("lost-writes", "doubled-writes"), is_main=False)
 
@@ -81,7 +87,12 @@ class FifoQueue(TotalQueue):
             return violation
         if tally.duplicates:
             return _report_duplicated(tally.duplicates)
-        return _report_reordered(tally.reorderings[0]) if tally.reorderings else None
+        if tally.reorderings:
+            return _report_reordered(tally.reorderings[0])
+        if tally.may_be_reordered:
+            why = "Messages may be out of order, but equal ones cannot be told apart."
+            return untested(why).with_advice("Enqueue each value only once.")
+        return None
 
 
 class SingleDelivery:
@@ -90,28 +101,48 @@ class SingleDelivery:
     harm = Harm("message delivered twice", counted_as=("doubled-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
-    needs = (Succeeded("enqueue"), Succeeded("dequeue"))
+    needs = (Succeeded("enqueue"), Succeeded("dequeue", "drain"))
 
     def judge(self, recording: Recording) -> CheckResult:
         queues = _queue_histories(recording, Queue())
-        if duplicates := [duplicate for queue in queues for duplicate in queue.duplicates()]:
+        if duplicates := [duplicate for queue in queues for duplicate in queue.duplicates]:
             return _report_duplicated(duplicates)
 
-        received = sum(len(queue.received) for queue in queues)
+        received = sum(queue.received_count for queue in queues)
         if not received:
             return too_few_operations(recording, "No client received a message.")
         return passed("No message came out of the queue twice.", received=received)
 
 
-class _Received(NamedTuple):
-    """A message, and the dequeues and drains that returned it."""
+class _Sent(NamedTuple):
+    """A message that may have entered the queue, between two rows of the history. Sorts by acknowledgement."""
 
+    acknowledged_row: float
+    """Infinite for an indeterminate enqueue, which may take effect at any later time."""
+    invoked_row: int
     message: Hashable
-    dequeues: list[Call]
+    enqueue: Call | None
+    """None for an initial message, whose rows are negative."""
+
+
+class _Received(NamedTuple):
+    """A message that a dequeue or drain returned. Sorts by response."""
+
+    completed_row: int
+    position: int
+    """Its place among the messages of a drain."""
+    message: Hashable
+    dequeue: Call
+
+    def precedes(self, other: "_Received") -> bool:
+        """Return whether this message certainly left the queue before the other."""
+        if self.dequeue is other.dequeue:
+            return self.position < other.position
+        return self.completed_row < other.dequeue.invoked.index
 
 
 class _Duplicate(NamedTuple):
-    """A message that came out more than `allowed` times. Its `dequeues` are in the order of their answers."""
+    """A message that came out too often. Of its `dequeues`, by response, the first `allowed` are no repeats."""
 
     message: Hashable
     dequeues: list[Call]
@@ -125,8 +156,10 @@ class _Duplicate(NamedTuple):
 class _Delivery(NamedTuple):
     """The two operations of one message."""
 
-    enqueue: Call
-    dequeue: Call
+    sent: _Sent
+    received: _Received
+    is_certain: bool
+    """False if the dequeue may have returned another message of equal value."""
 
 
 class _Reordering(NamedTuple):
@@ -138,12 +171,15 @@ class _Reordering(NamedTuple):
 
 @dataclass
 class _QueueHistory:
-    """The enqueues and dequeues of one queue by message, each list in order of time."""
+    """What became of the messages of one queue."""
 
-    initial: tuple[Hashable, ...]
-    """The messages that the queue held at the start."""
-    sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
-    received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
+    deliveries: list[_Delivery] = field(default_factory=list)
+    invented: list[_Received] = field(default_factory=list)
+    duplicates: list[_Duplicate] = field(default_factory=list)
+    missing: list[_Sent] = field(default_factory=list)
+    """The acknowledged messages that no client received."""
+    acknowledged_count: int = 0
+    received_count: int = 0
     empty_dequeues: list[Call] = field(default_factory=list)
     """The dequeues that found the queue empty."""
     unanswered_dequeue_count: int = 0
@@ -152,108 +188,84 @@ class _QueueHistory:
     """Whether a drain got no answer. Such a drain may have taken any number of messages."""
 
     def record_dequeue(self, call: Call, messages: list[object]) -> None:
-        """Record what a dequeue or drain received, and whether it found the queue empty."""
-        for message in messages:
-            self.received[hashable(message)].append(call)
+        """Record whether a dequeue or drain timed out, or found the queue empty."""
         if call.outcome == "info":
             self.unanswered_dequeue_count += 1
             self.has_unanswered_drain |= call.invoked.f == "drain"
         elif _shows_empty_queue(call, messages):
             self.empty_dequeues.append(call)
 
-    @property
-    def missing(self) -> list[Call]:
-        """The acknowledged enqueues whose messages no client received."""
-        initial_counts = Counter(self.initial)
-        missing = []
-        for message, enqueues in self.sent.items():
-            acknowledged = [call for call in enqueues if call.outcome == "ok"]
-            # Messages may be equal. Each dequeue accounts for one of them, beginning with the initial ones.
-            times_received = max(0, len(self.received.get(message, ())) - initial_counts[message])
-            missing += acknowledged[times_received:]
-        return sorted(missing, key=lambda call: call.invoked.index)
+    def record_value(self, sent: list[_Sent], received: list[_Received]) -> None:
+        """Pair the enqueues of one value with its dequeues, and record what is left of both.
+
+        Of the messages that were sent by then, each dequeue takes the one that was acknowledged first. No other pairing
+        leaves fewer lost or duplicated messages.
+        """
+        received = sorted(received)
+        is_certain = _has_one_pairing(sorted(sent), received)
+        unsent = deque(sorted(sent, key=lambda each: each.invoked_row))
+        queued: list[_Sent] = []
+        repeats = []
+        for number, receipt in enumerate(received):
+            while unsent and unsent[0].invoked_row < receipt.completed_row:
+                heappush(queued, unsent.popleft())
+            if queued:
+                self.deliveries.append(_Delivery(heappop(queued), receipt, is_certain))
+            elif number == 0:
+                self.invented.append(receipt)
+            else:
+                repeats.append(number)
+        if repeats:
+            dequeues = [each.dequeue for each in received]
+            self.duplicates.append(_Duplicate(received[0].message, dequeues, allowed=repeats[0]))
+        self.missing += [each for each in (*queued, *unsent) if each.acknowledged_row < inf]
+        self.acknowledged_count += sum(each.acknowledged_row < inf for each in sent)
+        self.received_count += len(received)
 
     @property
-    def missing_from_empty_queue(self) -> list[Call]:
+    def missing_from_empty_queue(self) -> list[_Sent]:
         """The missing messages that were acknowledged before a dequeue found the queue empty.
 
         They are lost, unless unanswered dequeues took them.
         """
-        last_empty_row = max((call.invoked.index for call in self.empty_dequeues), default=-1)
-        return [call for call in self.missing if call.last.index < last_empty_row]
+        last_empty_row = max((call.invoked.index for call in self.empty_dequeues), default=-inf)
+        return [sent for sent in self.missing if sent.acknowledged_row < last_empty_row]
 
     @property
     def has_lost_messages(self) -> bool:
         """Whether the queue lacks more messages than its unanswered dequeues can have taken."""
         return not self.has_unanswered_drain and len(self.missing_from_empty_queue) > self.unanswered_dequeue_count
 
-    def invented(self) -> Iterator[_Received]:
-        """Yield each message that was neither there at the start nor enqueued before."""
-        initial = set(self.initial)
-        for message, dequeues in self.received.items():
-            enqueues = (call for call in self.sent.get(message, ()) if call.outcome != "fail")
-            if message not in initial and not any(call.invoked.index < dequeues[0].last.index for call in enqueues):
-                yield _Received(message, dequeues)
 
-    def lost_initial(self) -> list[Hashable]:
-        """Return the initial messages that never came out, although a dequeue found the queue empty.
+def _has_one_pairing(sent: list[_Sent], received: list[_Received]) -> bool:
+    """Return whether a FIFO queue must have given the nth of these equal messages to the nth dequeue."""
+    if len(sent) == 1:
+        return True
+    is_sent_in_turn = all(first.acknowledged_row < second.invoked_row for first, second in pairwise(sent))
+    is_received_in_turn = all(first.precedes(second) for first, second in pairwise(received))
+    return len(sent) == len(received) and is_sent_in_turn and is_received_in_turn
 
-        The list is empty if unanswered dequeues can have taken all messages that are absent.
-        """
-        if not self.empty_dequeues or self.has_unanswered_drain:
-            return []
-        received_counts = Counter({message: len(dequeues) for message, dequeues in self.received.items()})
-        missing = list((Counter(self.initial) - received_counts).elements())
-        absent_count = len(missing) + len(self.missing_from_empty_queue)
-        return missing if absent_count > self.unanswered_dequeue_count else []
 
-    def reorderings(self) -> list[_Reordering]:
-        """Return each overtaken message, with one that overtook it.
-
-        Only certain cases count: both values were sent only once, and neither the enqueues nor the dequeues overlap.
-        """
-        initial_counts = Counter(self.initial)
-        deliveries = []
-        for message, enqueues in self.sent.items():
-            dequeues = self.received.get(message, [])[initial_counts[message] :]  # Equal initial messages leave first.
-            if len(enqueues) == 1 and dequeues:
-                deliveries.append(_Delivery(enqueues[0], dequeues[0]))
-        deliveries.sort(key=lambda delivery: delivery.enqueue.invoked.index)
-
-        # Message B overtakes message A if B was sent after A was acknowledged, and B came out before the dequeue of A
-        # began. We need not try every later message as B: if any of them overtook A, then so did the one that was
-        # received first. first_received[i] is the delivery that was received first among deliveries[i:].
-        first_received = list(deliveries)
-        for i in reversed(range(len(deliveries) - 1)):
-            candidates = first_received[i + 1], deliveries[i]
-            first_received[i] = min(candidates, key=lambda delivery: delivery.dequeue.last.index)
-
-        enqueue_rows = [delivery.enqueue.invoked.index for delivery in deliveries]
-        reorderings = []
-        for delivery in deliveries:
-            if delivery.enqueue.outcome != "ok":
-                continue  # An unanswered enqueue may take effect at any later time, so nothing can overtake it.
-            first_sent_later = bisect_left(enqueue_rows, delivery.enqueue.last.index)
-            if first_sent_later == len(deliveries):
-                continue
-            rival = first_received[first_sent_later]
-            if rival.dequeue.last.index < delivery.dequeue.invoked.index:
+def _reorderings(deliveries: list[_Delivery]) -> list[_Reordering]:
+    """Return each overtaken message, with one that was sent after its acknowledgement and still left before it."""
+    unvisited = sorted(deliveries, key=lambda each: each.sent.invoked_row)
+    # Going back in time, ever more messages were sent later. If any of them overtook a message, then so did the first
+    # that was received at all, or the first in the same drain.
+    first: _Delivery | None = None
+    first_by_drain: dict[int, _Delivery] = {}
+    by_receipt = attrgetter("received")
+    reorderings = []
+    for delivery in sorted(deliveries, key=attrgetter("sent"), reverse=True):
+        while unvisited and unvisited[-1].sent.invoked_row > delivery.sent.acknowledged_row:
+            later = unvisited.pop()
+            row = later.received.completed_row
+            first = min(first or later, later, key=by_receipt)
+            first_by_drain[row] = min(first_by_drain.get(row, later), later, key=by_receipt)
+        for rival in (first, first_by_drain.get(delivery.received.completed_row)):
+            if rival and rival.received.precedes(delivery.received):
                 reorderings.append(_Reordering(overtaken=delivery, overtaker=rival))
-        return reorderings
-
-    def duplicates(self) -> list[_Duplicate]:
-        """Return each message that came out more often than it went in.
-
-        A message that never went in is reported as invented. It counts as a duplicate only if it came out again.
-        """
-        initial_counts = Counter(self.initial)
-        repeated = []
-        for message, dequeues in self.received.items():
-            times_sent = sum(call.outcome != "fail" for call in self.sent.get(message, ()))
-            allowed = max(1, initial_counts[message] + times_sent)
-            if len(dequeues) > allowed:
-                repeated.append(_Duplicate(message, sorted(dequeues, key=lambda call: call.last.index), allowed))
-        return repeated
+                break
+    return reorderings[::-1]
 
 
 class QueueTally(NamedTuple):
@@ -261,33 +273,30 @@ class QueueTally(NamedTuple):
 
     invented: list[_Received]
     lossy_queues: list[_QueueHistory]
-    lost_initial: list[Hashable]
     duplicates: list[_Duplicate]
     reorderings: list[_Reordering]
+    may_be_reordered: bool
+    """Whether there is a reordering if uncertain deliveries count too."""
     acknowledged_count: int
     received_count: int
 
     @classmethod
-    def of(cls, recording: Recording, queues: list[_QueueHistory]) -> Self:
+    def of(cls, queues: list[_QueueHistory]) -> Self:
         invented: list[_Received] = []
-        lost_initial: list[Hashable] = []
         duplicates: list[_Duplicate] = []
         reorderings: list[_Reordering] = []
-        received_count = 0
         for queue in queues:
-            invented += queue.invented()
-            lost_initial += queue.lost_initial()
-            duplicates += queue.duplicates()
-            reorderings += queue.reorderings()
-            received_count += sum(len(dequeues) for dequeues in queue.received.values())
+            invented += queue.invented
+            duplicates += queue.duplicates
+            reorderings += _reorderings([each for each in queue.deliveries if each.is_certain])
         return cls(
             invented=invented,
             lossy_queues=[queue for queue in queues if queue.has_lost_messages],
-            lost_initial=lost_initial,
             duplicates=duplicates,
             reorderings=reorderings,
-            acknowledged_count=len(successful_calls(recording, "enqueue")),
-            received_count=received_count,
+            may_be_reordered=any(_reorderings(queue.deliveries) for queue in queues),
+            acknowledged_count=sum(queue.acknowledged_count for queue in queues),
+            received_count=sum(queue.received_count for queue in queues),
         )
 
     @property
@@ -329,27 +338,42 @@ def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally
 def _queue_histories(recording: Recording, model: Model) -> list[_QueueHistory]:
     calls = calls_of(recording)
     keyed = has_keys(calls, model)
+    return [
+        _queue_history(recording.info.initial_value(key) or [], queue_calls, keyed=keyed)
+        for key, queue_calls in objects_of(calls, model).items()
+    ]
 
+
+def _queue_history(initial: list[object], calls: list[Call], *, keyed: bool) -> _QueueHistory:
     def without_queue_name(value: Any) -> Any:
         if not keyed:
             return value
         return value[1] if value else None
 
-    queues = []
-    for key, queue_calls in objects_of(calls, model).items():
-        queue = _QueueHistory(initial=hashable(recording.info.initial_value(key) or []))
-        for call in queue_calls:
-            result = without_queue_name(call.result)
-            if call.invoked.f == "enqueue":
-                queue.sent[hashable(without_queue_name(call.invoked.value))].append(call)
-            elif call.invoked.f == "dequeue":
-                queue.record_dequeue(call, [] if result is None else [result])
-            else:  # A drain, whose result is a list of messages.
-                queue.record_dequeue(call, result or [])
-        for dequeues in queue.received.values():
-            dequeues.sort(key=lambda call: call.last.index)
-        queues.append(queue)
-    return queues
+    queue = _QueueHistory()
+    sent: defaultdict[Hashable, list[_Sent]] = defaultdict(list)
+    received: defaultdict[Hashable, list[_Received]] = defaultdict(list)
+    for row, message in enumerate(map(hashable, initial), start=-len(initial)):
+        sent[message].append(_Sent(row, row, message, enqueue=None))
+    for call in calls:
+        if call.invoked.f != "enqueue":
+            messages = _messages_in(without_queue_name(call.result), call)
+            queue.record_dequeue(call, messages)
+            for position, message in enumerate(map(hashable, messages)):
+                received[message].append(_Received(call.last.index, position, message, call))
+        elif call.outcome != "fail":
+            message = hashable(without_queue_name(call.invoked.value))
+            acknowledged_row = call.last.index if call.outcome == "ok" else inf
+            sent[message].append(_Sent(acknowledged_row, call.invoked.index, message, call))
+    for message in dict.fromkeys([*received, *sent]):
+        queue.record_value(sent[message], received[message])
+    return queue
+
+
+def _messages_in(result: Any, call: Call) -> list[object]:
+    if result is None:
+        return []
+    return list(result) if call.invoked.f == "drain" else [result]
 
 
 def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
@@ -357,14 +381,17 @@ def _shows_empty_queue(call: Call, messages: list[object]) -> bool:
     if call.outcome == "ok":
         return not messages or call.invoked.f == "drain"  # A drain stops only at an empty queue.
     # Some clients report an empty queue as a failure. Any other error says nothing about the queue.
-    return not call.error or EMPTY_QUEUE_ERROR.search(call.error) is not None
+    reason = call.error or call.last.value  # Some of Jepsen's clients give the reason as the value.
+    if isinstance(reason, str):
+        return EMPTY_QUEUE_ERROR.fullmatch(reason) is not None
+    return call.invoked.f == "dequeue"
 
 
 # Reports.
 
 
 def _report_invented(received: _Received) -> CheckResult:
-    dequeue = received.dequeues[0]
+    dequeue = received.dequeue
     text = f"{caller_name(dequeue)} received {value_text(received.message)}, which no client had sent"
     return violated(f"{text}.", operation_evidence(dequeue.last, text))
 
@@ -379,16 +406,23 @@ def _report_lost(tally: QueueTally) -> CheckResult:
         why += f" Unanswered dequeues explain at most {excused} of them."
 
     queue = tally.lossy_queues[0]
-    absent = sorted(queue.missing_from_empty_queue, key=lambda call: call.last.index)
+    absent = sorted(queue.missing_from_empty_queue)
     # Skip the oldest absent messages, because the unanswered dequeues may have taken them.
     lost = absent[queue.unanswered_dequeue_count :]
-    empty = next(call for call in queue.empty_dequeues if call.invoked.index > lost[0].last.index)
-    evidence = [
-        operation_evidence(call.last, f"{caller_name(call)} sent {value_text(call.invoked.value)}: ok")
-        for call in lost[:MAX_EXAMPLES]
-        if call.last.index < empty.invoked.index
-    ]
+    empty = next(call for call in queue.empty_dequeues if call.invoked.index > lost[0].acknowledged_row)
+    evidence = [_sent_evidence(sent) for sent in lost[:MAX_EXAMPLES] if sent.acknowledged_row < empty.invoked.index]
     return violated(why, *evidence, operation_evidence(empty.last, f"{caller_name(empty)} found the queue empty"))
+
+
+def _sent_evidence(sent: _Sent) -> Evidence:
+    if sent.enqueue is None:
+        return Evidence(f"{_message_text(sent)} was in the queue at the start")
+    return operation_evidence(sent.enqueue.last, f"{caller_name(sent.enqueue)} sent {_message_text(sent)}: ok")
+
+
+def _message_text(sent: _Sent) -> str:
+    """Return a message as its client sent it, which may include the name of the queue."""
+    return value_text(sent.enqueue.invoked.value if sent.enqueue else sent.message)
 
 
 def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
@@ -407,9 +441,9 @@ def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:
     overtaken, overtaker = reordering
-    overtaken_text = value_text(overtaken.enqueue.invoked.value)
-    overtaker_text = value_text(overtaker.enqueue.invoked.value)
-    why = f"{overtaker_text} came out of the queue before {overtaken_text}, and was sent after it."
-    first = operation_evidence(overtaker.dequeue.last, f"{caller_name(overtaker.dequeue)} received {overtaker_text}")
-    second = operation_evidence(overtaken.dequeue.last, f"{caller_name(overtaken.dequeue)} received {overtaken_text}")
-    return violated(why, first, second)
+    why = f"{_message_text(overtaker.sent)} came out of the queue before {_message_text(overtaken.sent)}"
+    evidence = []
+    for delivery in (overtaker, overtaken):
+        call = delivery.received.dequeue
+        evidence.append(operation_evidence(call.last, f"{caller_name(call)} received {_message_text(delivery.sent)}"))
+    return violated(f"{why}, and was sent after it.", *evidence)

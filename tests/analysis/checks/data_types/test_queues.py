@@ -36,6 +36,9 @@ def parse_queue_history(text: str, **info) -> RecordingBuilder:
         ("+1 -1 -1", "pass", "fail"),  # Delivered twice.
         ("+1 +1 -1 -1", "pass", "pass"),  # Sent twice.
         ("+1! +1 -1 -1", "pass", "fail"),  # The refused enqueue explains no second delivery.
+        ("+1 -1 -1 +1 -", "fail", "fail"),  # Nor does a later one, whose message is lost.
+        ("+1 +1 +2 -1 -2 -1", "pass", "fail"),
+        ("+1 +2 +1? -2 -1", "pass", "unknown"),  # Either 1 may have come out.
         ("+1 -1 -7", "fail", "fail"),  # No client sent 7.
         ("+1? -1 -", "pass", "pass"),
         ("+1? +2 -2 -", "pass", "pass"),  # It was not acknowledged.
@@ -98,3 +101,17 @@ def test_a_queue_that_fails_says_how_many_messages_it_lost():
     result = parse_queue_history("+1 +2 +3 -1 -").check("total-queue")
     assert result.why == "2 of 3 acknowledged messages never came out of the queue."
     assert result.counts["lost"] == 2
+
+
+@pytest.mark.parametrize(
+    ("f", "outcome", "value", "verdict"),
+    [
+        ("dequeue", "fail", None, "fail"),
+        ("dequeue", "fail", "exhausted", "fail"),
+        ("dequeue", "fail", "timeout", "unknown"),
+        ("dequeue", "fail:connection pool exhausted", None, "unknown"),
+        ("drain", "fail", None, "unknown"),
+    ],
+)
+def test_only_a_known_failure_shows_that_the_queue_is_empty(f, outcome, value, verdict):
+    assert parse_queue_history("+1 +2 -1").then(f, outcome, value=value).check("total-queue").result == verdict
