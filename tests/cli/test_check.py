@@ -507,3 +507,10 @@ def test_equal_times_and_those_of_the_nemesis_contradict_nothing(check):
     result = check(with_times(STALE_READ + "{:process :nemesis :type :info :f :start}", (10, 20, 20, 30, 5)))
     assert result.code == FAIL
     assert "contradict" not in result.output
+
+
+@pytest.mark.parametrize("option", [["--set", "seed=1"], ["--write"], ["--all"]])
+def test_an_option_for_runs_is_rejected_for_a_history(check, option):
+    result = check(CURRENT_READ, *option)
+    assert result.code == BAD_INPUT
+    assert option[0] in result.output
