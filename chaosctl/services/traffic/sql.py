@@ -64,7 +64,7 @@ _LONG_LIST = re.compile(
 """Captures a keyword such as SELECT, and the long list of columns between it and the next clause."""
 
 _NAME = r"""(?:"[^"]*"|`[^`]*`|\w+)"""
-_TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]")
+_TOKEN = re.compile(rf"{_NAME}(?:\.{_NAME})*|[();,]|[-+*/<>=~!@#%^&|:\[]+")
 
 
 def scan(sql: bytes, dialect: re.Pattern[str]) -> tuple[SqlStatement, ...]:

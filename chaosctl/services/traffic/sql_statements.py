@@ -1,20 +1,16 @@
 """Describes one SQL statement: its label, such as `INSERT orders`, and the tables that it reads and writes.
 
-`tokens` are the names, keywords, brackets and commas of the statement as written, and `words` are the same in upper
-case. If in doubt, a statement counts as one that may write.
+`tokens` are the names, keywords, operators, brackets and commas of the statement as written, and `words` are the same
+in upper case. If in doubt, a statement counts as one that may write.
 """
 
 import re
-from itertools import chain, pairwise
+from itertools import pairwise
 from typing import NamedTuple
 
 from chaosctl.services.traffic.labels import BRANCH_ENDS, BRANCH_PREPARES, MAX_NAME_LENGTH, LabelList
-from chaosctl.services.traffic.sql_tables import (
-    RESERVED_WORDS,
-    first_source_indexes,
-    function_indexes,
-    read_table_indexes,
-)
+from chaosctl.services.traffic.sql_functions import function_indexes, is_read_only
+from chaosctl.services.traffic.sql_tables import RESERVED_WORDS, first_source_indexes, read_table_indexes
 
 # ruff: noqa: SIM905 - a list of words would take a line for each.
 
@@ -48,12 +44,7 @@ _LOCK = re.compile(
 
 _LOCK_STRENGTHS = ("UPDATE", "NO")  # FOR UPDATE, and FOR NO KEY UPDATE.
 
-_READ_ONLY_FUNCTION = re.compile(
-    r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
-    r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
-    re.IGNORECASE,
-)
-
+_WORDS_BEFORE_NEW_TABLE = frozenset("TEMP TEMPORARY UNLOGGED TABLE".split())
 _WORDS_BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
 
 MAX_TOKENS_TO_TABLE = 6
@@ -84,8 +75,7 @@ def describe_statement(tokens: list[str]) -> SqlStatement:
     if not statement.label:
         return statement
     text = " ".join(words)
-    # A name that the statement defines itself, as in `WITH old AS (...)`, is not a table.
-    own_names = _COMMON_TABLE_NAME.findall(text) if "WITH" in words else ()
+    own_names = _own_names(words)
     reads = frozenset(
         _clean_name(tokens[index]).lower() for index in read_table_indexes(words) if words[index] not in own_names
     )
@@ -108,11 +98,15 @@ def _describe_label_and_writes(tokens: list[str], words: list[str]) -> SqlStatem
     if label := _TWO_PHASE_LABELS.get(" ".join(words[:2])):
         # `XA COMMIT ... ONE PHASE` skips the prepare, and so is a plain commit.
         return SqlStatement("COMMIT" if words[-2:] == ["ONE", "PHASE"] else label)
-    return _describe_by_verb(verb)
+    return _describe_by_verb(verb, tokens, words)
 
 
-def _describe_by_verb(verb: str) -> SqlStatement:
+def _describe_by_verb(verb: str, tokens: list[str], words: list[str]) -> SqlStatement:
     """Describe a statement whose label is at most its verb. An empty statement has no verb."""
+    if verb in ("VALUES", "SET") and not all(map(is_read_only, _called_functions(tokens, words))):
+        return SqlStatement(verb, may_write=True)
+    if verb == "EXPLAIN" and "ANALYZE" in words:  # This runs the statement.
+        return SqlStatement(verb, may_write=True)
     if verb in _NON_WRITING_VERBS:
         return SqlStatement(verb)
     if verb in _OTHER_WRITE_VERBS:
@@ -138,26 +132,46 @@ def _describe_with(tokens: list[str], words: list[str]) -> SqlStatement:
 
 
 def _describe_select(tokens: list[str], words: list[str]) -> SqlStatement:
-    """Name a SELECT after the first table or unknown function that it uses. Those after a FROM come first.
+    """Name a SELECT after what it may write, or else after its first table.
 
+    SELECT * INTO archive FROM orders    SELECT INTO archive
+    SELECT charge(id) FROM orders        SELECT charge()        may write, because we do not know the function
     SELECT count(*) FROM orders          SELECT orders
-    SELECT unnest(defer_jobs())          SELECT defer_jobs()    may write, because we do not know the function
     SELECT now()                         SELECT now()           a read-only function, for lack of anything better
     SELECT 1                             no label
     """
-    fallback_label = ""  # The first read-only function.
-    for index in chain(first_source_indexes(words), function_indexes(words)):
-        if words[index] in RESERVED_WORDS:
-            continue
-        name = _clean_name(tokens[index])
-        is_function = index + 1 < len(words) and words[index + 1] == "("
-        if not is_function:
+    if table := _created_table(tokens, words):
+        return SqlStatement(f"SELECT INTO {table}", may_write=True, writes=frozenset([table.lower()]))
+    functions = _called_functions(tokens, words)
+    if unknown := [f"{name}()" for name in functions if not is_read_only(name)]:
+        return SqlStatement(f"SELECT {unknown[0]}", may_write=True, writes=frozenset(map(str.lower, unknown)))
+    for index in first_source_indexes(words):
+        is_function = words[index + 1 : index + 2] == ["("]
+        if words[index] not in RESERVED_WORDS and not is_function:
+            name = _clean_name(tokens[index])
             is_locking = any(word == "FOR" and after in _LOCK_STRENGTHS for word, after in pairwise(words))
             return SqlStatement(f"SELECT {name} FOR UPDATE" if is_locking else f"SELECT {name}")
-        if not _READ_ONLY_FUNCTION.fullmatch(name):
-            return SqlStatement(f"SELECT {name}()", may_write=True, writes=frozenset([f"{name.lower()}()"]))
-        fallback_label = fallback_label or f"SELECT {name}()"
-    return SqlStatement(fallback_label)
+    return SqlStatement(f"SELECT {functions[0]}()" if functions else "")
+
+
+def _created_table(tokens: list[str], words: list[str]) -> str:
+    """Return the table after the INTO of a SELECT, or "". MariaDB's `INTO @name` only sets a variable."""
+    if "INTO" not in words:
+        return ""
+    for index in range(words.index("INTO") + 1, len(words)):
+        if words[index] not in _WORDS_BEFORE_NEW_TABLE or words[index + 1 : index + 2] == ["FROM"]:
+            return "" if words[index] == "@" else _clean_name(tokens[index])
+    return ""
+
+
+def _called_functions(tokens: list[str], words: list[str]) -> list[str]:
+    own_names = _own_names(words)
+    return [_clean_name(tokens[index]) for index in function_indexes(words) if words[index] not in own_names]
+
+
+def _own_names(words: list[str]) -> list[str]:
+    """Return the names that a statement defines, as in `WITH old (id) AS (...)`. They are no tables or functions."""
+    return _COMMON_TABLE_NAME.findall(" ".join(words)) if "WITH" in words else []
 
 
 def _describe_writes(tokens: list[str], verb_indexes: list[int]) -> SqlStatement:

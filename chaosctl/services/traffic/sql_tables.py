@@ -1,9 +1,8 @@
-"""Finds the names of tables and functions among the `words` of an SQL statement, which are in upper case.
+"""Finds the names of tables among the `words` of an SQL statement, which are in upper case.
 
 In `SELECT f(x) FROM a, b JOIN c ON ...`, each function yields the indexes of other words:
 
     first_source_indexes    a          the label names this one
-    function_indexes        f          or else this one
     read_table_indexes      a, b, c    all that the statement reads
 """
 
@@ -32,13 +31,6 @@ def first_source_indexes(words: list[str]) -> Iterator[int]:
             has_select_by_depth[-1] = True
         elif word == "FROM" and has_select_by_depth[-1] and not _is_comparison(words, index):
             yield index + 1
-
-
-def function_indexes(words: list[str]) -> Iterator[int]:
-    """Yield the index of each word before an opening bracket. After AS, such a word is a type or an alias."""
-    for index in range(1, len(words) - 1):
-        if words[index + 1] == "(" and words[index - 1] != "AS":
-            yield index
 
 
 def read_table_indexes(words: list[str]) -> Iterator[int]:
