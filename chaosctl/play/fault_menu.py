@@ -42,7 +42,7 @@ class FaultMenu:
     def __init__(self, plan: Plan, info: RunInfo) -> None:
         self.steps = _steps(plan, info)
         """The `when` of each step for which an armed fault can wait, by its label on the page."""
-        self.commands = dict(_commands(plan))
+        self.commands = _commands(plan)
         """Each command of an operator by its label on the page."""
         self._plan = plan
         self._nodes = info.nodes
@@ -193,7 +193,16 @@ def _steps(plan: Plan, info: RunInfo) -> dict[str, dict[str, str]]:
     return steps | {f"event {name}": {"event": name} for name in info.vocabulary.key_events}
 
 
-def _commands(plan: Plan) -> Iterator[tuple[str, OperatorChoice]]:
+def _commands(plan: Plan) -> dict[str, OperatorChoice]:
+    """Return each command by its label, with the nodes of all roles or services that know it."""
+    commands: dict[str, OperatorChoice] = {}
+    for label, (keys, hosts) in _declared_commands(plan):
+        earlier_hosts = commands[label].hosts if label in commands else ()
+        commands[label] = OperatorChoice(keys, list(dict.fromkeys([*earlier_hosts, *hosts])))
+    return commands
+
+
+def _declared_commands(plan: Plan) -> Iterator[tuple[str, OperatorChoice]]:
     """Yield the commands of a pattern with each choice of their arguments, or the actions of a service."""
     subject = plan.subject
     system = plan.experiment.system
