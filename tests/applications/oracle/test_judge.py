@@ -851,3 +851,11 @@ def test_one_of_two_users_must_not_get_the_effects_of_both(charged, verdict):
 
     run = operation(charges).twice(lambda number: charges(10 + number, 20 + number), race="two-users")
     assert run.race(charges(*charged), race="two-users").verdict() == verdict
+
+
+@pytest.mark.parametrize(("count", "may_be_late"), [(1, True), (9, False)])
+def test_only_too_few_of_a_varying_number_of_rows_may_be_late(count, may_be_late):
+    row = new("metrics", value=1)
+    run = app(lambda n: [PAYMENT, *[row] * (2 + n)]).fault([PAYMENT, *[row] * count], pending="1 in jobs")
+    _reference, [judgement] = judge_trials(run.recording(), (), ["*"])
+    assert judgement.symptom.may_be_late == may_be_late
