@@ -10,6 +10,8 @@ from itertools import chain
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.event_types.runner import UnlabelledTraffic
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, untested, violated
@@ -44,7 +46,7 @@ class Changes:
                     suspects.append(suspect)
         if suspects:
             return _report(suspects, info)
-        return _pass_if_tested(reference, info)
+        return _pass_if_tested(reference, recording)
 
 
 def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
@@ -74,10 +76,10 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     return violated(why, *evidence, trials=len({each.name for each in suspects}))
 
 
-def _pass_if_tested(reference: ReferenceBehavior, info: RunInfo) -> CheckResult:
+def _pass_if_tested(reference: ReferenceBehavior, recording: Recording) -> CheckResult:
     """Return the result for trials without a symptom."""
     injected = [trial for trial in reference.trials if not trial.not_injected_reason]
-    if reason := _why_untested(reference, injected, info):
+    if reason := _why_untested(reference, injected, recording):
         return untested(reason)
     # A failover has a second record, its follow-up, and counts once.
     count = sum(not trial.is_follow_up for trial in injected)
@@ -85,7 +87,7 @@ def _pass_if_tested(reference: ReferenceBehavior, info: RunInfo) -> CheckResult:
     return passed(" ".join([why, *takeover_remarks(injected, reference.warm_up)]), trials=count)
 
 
-def _why_untested(reference: ReferenceBehavior, injected: list[Trial], info: RunInfo) -> str:
+def _why_untested(reference: ReferenceBehavior, injected: list[Trial], recording: Recording) -> str:
     """Return why the lack of symptoms proves nothing, or "" if the trials have tested enough for a pass."""
     trials = reference.trials
     if not trials:
@@ -96,10 +98,11 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial], info: Run
     if not injected:
         return f"The trial did not happen: {trials[0].not_injected_reason}."
     requests = list(chain.from_iterable(trial.requests for trial in injected))
-    coverage = WriteCoverage(info.contract.ignored_changes)
+    coverage = WriteCoverage(recording.info.contract.ignored_changes)
     coverage.add(reference, requests, injected)
-    if coverage.gaps:
-        return coverage.gaps[0]
+    unlabelled = [traffic.why for traffic in events_of(recording, UnlabelledTraffic)]
+    if gaps := unlabelled + coverage.gaps:
+        return gaps[0]
     for trial in injected:
         # A trial that holds a message until some timer fires has tested nothing if that timer never fired.
         if timer := not_outlasted(trial):

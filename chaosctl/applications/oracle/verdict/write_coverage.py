@@ -99,6 +99,7 @@ def _omitted_by_comparison(
     reference: ReferenceBehavior, tested: Sequence[str], trials: Sequence[Trial]
 ) -> Iterator[_Omission]:
     requests = [request for request in reference.warm_up.requests if request.name in tested]
+    yield from map(_Gap, reference.warm_up.gaps)
     yield from _unread_stores(reference, tested)
     yield from _unseen_jobs(reference, requests)
     yield from _requests_without_changes(reference, requests)
@@ -113,6 +114,8 @@ def _omitted_by_comparison(
     yield from _what_varies(reference, tested)
     for request in requests:
         yield from _unreliable_effects(reference, request)
+    # All requests count, because a single run may well test one that changes nothing, as for a hang.
+    yield from _nothing_compared(reference, reference.warm_up.requests)
 
 
 def _unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Iterator[_Gap]:
@@ -320,8 +323,7 @@ def _omitted_by_plan(reference: ReferenceBehavior, tested: Sequence[str]) -> Ite
     skipped = [request.name for request in without_trials if request.is_safe or request.is_only_passed_on]
     if skipped:
         yield _NotTested(f"Faults in {join_names(skipped)}.")
-    if requests and not any(_compared_changes(reference, request) for request in requests):
-        yield _Gap("No request changes a table or calls a stub. Say in [expect.effects] what they must cause.")
+    yield from _nothing_compared(reference, requests)
     for request in requests:
         yield from _without_aimed_fault(reference, request)
 
@@ -348,6 +350,11 @@ def _without_aimed_fault(reference: ReferenceBehavior, request: KnownRequest) ->
 
 
 # What the rules share.
+
+
+def _nothing_compared(reference: ReferenceBehavior, requests: list[KnownRequest]) -> Iterator[_Gap]:
+    if requests and not any(_compared_changes(reference, request) for request in requests):
+        yield _Gap("No request changes a table or calls a stub. Say in [expect.effects] what they must cause.")
 
 
 def _committed_calls(request: KnownRequest) -> list[UsualMessage]:
