@@ -9,11 +9,11 @@ import pytest
 
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search import swarm
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
-from chaosctl.search.swarm import draw_experiment
+from chaosctl.search.swarm import draw_experiment, offers_of
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
 from tests.conftest import EXPERIMENTS, IS_FULL
@@ -299,3 +299,14 @@ restart_after = "100ms"
     assert [row.node for row in reached] == ["n2"]
     earliest_ns = 500 * NS_PER_MS  # The fault's `at`.
     assert reached[0].time > earliest_ns
+
+
+@pytest.mark.thorough
+def test_an_offer_does_not_override_a_key_that_is_set_to_its_default(monkeypatch):
+    monkeypatch.setattr(load_workload("key-value"), "swarm", {"network.loss": ["5%"]})
+    text = 'name = "offers-loss"\nsystem.pattern = "single"'
+    assert "network.loss" in offers_of(load(text, catalogue()))
+
+    lossless = load(text, catalogue(), overrides=["network.loss=0%"])
+    assert "network.loss" not in offers_of(lossless)
+    assert draw_experiment(lossless, seed=1).network.loss == 0
