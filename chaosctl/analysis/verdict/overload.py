@@ -52,6 +52,9 @@ QUEUED_FACTOR = 2
 MIN_GROWTH = 0.02
 """A queue grows if each second adds this many seconds to the latency, as it does with 2 % too much work."""
 
+TREND_PARTS = 8
+"""Into how many parts we divide the operations before the first fault, to see the trend of their latency."""
+
 LOAD_SHARE = 0.4
 """A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
 
@@ -151,22 +154,29 @@ def describe_backlog(recording: Recording) -> str:
     for f in fastest_ns:
         successes = [call for call in calls if call.invoked.f == f and call.outcome == "ok"]
         # A crash empties a queue, so the time before the first fault also counts by itself.
-        for end_ns in (END_OF_TIME, fault_ns):
-            served = [call for call in successes if call.ended_ns < end_ns]
-            if _is_slowing_down(served):
+        before_fault = [call for call in successes if call.ended_ns < fault_ns]
+        for served, sample in ((successes, successes), (before_fault, _fastest_of_each_part(before_fault))):
+            if _is_slowing_down(sample, len(served)):
                 return f'The latency of "{f}" grew steadily, up to {served[-1].latency_ns / NS_PER_MS:.0f} ms.'
     return ""
 
 
-def _is_slowing_down(calls: list[Call]) -> bool:
+def _fastest_of_each_part(calls: list[Call]) -> list[Call]:
+    """Return a sample without outliers. A retry delays only some operations, but a queue delays even the fastest."""
+    size = max(1, len(calls) // TREND_PARTS)
+    parts = [calls[start : start + size] for start in range(0, len(calls) - size + 1, size)]
+    return [min(part, key=lambda call: call.latency_ns) for part in parts]
+
+
+def _is_slowing_down(sample: list[Call], call_count: int) -> bool:
     """Return whether latencies rise along a straight line, as in a growing queue. A fault makes them jump instead."""
-    times_ns = [call.due_ns for call in calls]
-    waits_ns = [call.latency_ns for call in calls]
+    times_ns = [call.due_ns for call in sample]
+    waits_ns = [call.latency_ns for call in sample]
     if len(set(times_ns)) <= MIN_QUEUE or waits_ns[-1] <= QUEUED_FACTOR * min(waits_ns):
         return False
     # Latencies that make a single jump correlate with time by at most 0.87, so we require more than 0.9. A few
     # latencies may rise by chance, so a small sample must be even closer to a line: ten of them need 0.95.
-    is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - len(calls) / 200)
+    is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - call_count / 200)
     return is_straight and linear_regression(times_ns, waits_ns).slope > MIN_GROWTH
 
 

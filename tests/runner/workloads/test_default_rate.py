@@ -92,3 +92,10 @@ def test_first_screen_names_the_default_rate(tmp_path):
     (tmp_path / "plain.toml").write_text(PATTERN)
     output = CliRunner().invoke(app, ["run", "--simulate", "plain.toml"]).output
     assert "default rate 100/s" in " ".join(output.split())
+
+
+@pytest.mark.thorough
+def test_a_crash_does_not_hide_an_earlier_overload_whose_retries_scatter_the_latencies(simulate):
+    run = simulate('system.pattern = "leader-workers"\n', 1, ["disk.sync=9ms", CRASH, THRESHOLD])
+    assert run.verdict == "unknown", run.why
+    assert "grew steadily" in run.why
