@@ -238,8 +238,13 @@ class DelayMonitor:
 
 
 def cpu_wait_ns(pid: int) -> int:
-    """Return the longest total CPU wait among a process's threads, or 0 without `schedstat`."""
-    return max((time.waited_ns for time in cpu_times(pid).values()), default=0)
+    """Return the longest time that other processes kept one of this process's threads from a CPU.
+
+    A thread also waits for its siblings, which is no delay by the machine. Without `schedstat`, the result is 0.
+    """
+    times = cpu_times(pid).values()
+    longest_runnable_ns = max((time.ran_ns + time.waited_ns for time in times), default=0)
+    return max(0, longest_runnable_ns - sum(time.ran_ns for time in times))
 
 
 def cpu_times(pid: int) -> dict[str, CpuTime]:
