@@ -199,6 +199,8 @@ class Pattern:
     """Roles that run only if an experiment places them. Otherwise a node finds no nodes for them in `placement`."""
     single_node_roles: tuple[str, ...] = ()
     """Roles of which the pattern can use only one node, so that an experiment may not name a second."""
+    multi_node_roles: tuple[str, ...] = ()
+    """Roles that need at least two nodes, because the protocol runs only between different ones."""
     colocated_with: Mapping[str, str] = field(default_factory=dict)
     """Maps a role to another role that must run on the same node."""
     roles_on_every_node: tuple[str, ...] = ()
@@ -354,6 +356,9 @@ class Pattern:
 
             if not hosts:
                 yield role, f"No node is left for the role {role}. Add a node."
+            elif role in self.multi_node_roles and len(hosts) == 1:
+                problem = f"only {hosts[0]} has the role {role}, so {self.name} would never send a message."
+                yield role, f"{problem} Add nodes until two have this role."
             elif must_be_everywhere and without_role:
                 yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(without_role)}."
             elif without_partner:

@@ -83,7 +83,7 @@ def test_backup_is_the_other_copy_before_and_after_a_failover(simulate):
         ('faults = [{ kind = "crash", target = "each", every = "500ms" }]', 'Write duration = "1.5s"'),
         ("system.roles.broker = 2", "only one broker"),
         ("system.roles.broker = 0", "no cluster"),
-        ('system.roles = { broker = ["n1"], resource-manager = ["n2"] }', "leaves n3 without a role"),
+        ('system.roles = { broker = ["n1"], resource-manager = ["n1", "n2"] }', "leaves n3 without a role"),
     ],
 )
 def test_what_would_be_guessed_or_ignored_is_refused(line, problem):

@@ -33,3 +33,18 @@ def test_unusable_placement_is_rejected(experiment, change, why):
 def test_role_is_placed_with_the_role_it_depends_on():
     plan = plan_of(text_of("raft-election/no-fault"), overrides=['system.roles.voter=["n1", "n2", "n3"]'])
     assert list(plan.subject.placement["executor"]) == ["n1", "n2", "n3"]
+
+
+@pytest.mark.parametrize(
+    "system",
+    [
+        'pattern = "message-transaction", nodes = 1',
+        'pattern = "message-transaction", nodes = 2',
+        'pattern = "message-transaction", roles.resource-manager = 1',
+        'pattern = "outbox", nodes = 1',
+        'pattern = "outbox", nodes = 2, roles.broker = ["n1"]',
+    ],
+)
+def test_one_shard_is_rejected_where_it_would_send_no_message(system):
+    with pytest.raises(BadInput, match="resource-manager"):
+        plan_of(f"system = {{ {system} }}")

@@ -753,6 +753,7 @@ MESSAGE_TRANSACTION = Pattern(
     placement=place_roles,
     dedicated_role="broker",
     single_node_roles=("broker",),
+    multi_node_roles=("resource-manager",),
     grace=2.0,
     broken=Variants("chaosctl.patterns.transactions.message_transaction_broken:BROKEN"),
     states={

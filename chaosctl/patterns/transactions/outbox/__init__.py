@@ -140,6 +140,7 @@ OUTBOX = Pattern(
     options=OutboxOptions,
     optional_roles=("broker",),
     single_node_roles=("broker",),
+    multi_node_roles=("resource-manager",),
     dedicated_role="broker",
     serving_role="resource-manager",
     database_role="resource-manager",
