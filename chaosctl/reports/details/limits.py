@@ -45,18 +45,18 @@ def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = (
     """
     untried = {name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere}
     notes = [*_adaptations(recording), *blind_spots(recording)]
-    for title, reasons in (("Not checked", not_checked(recording)), ("Not tried", untried)):
+    for title, reasons in (not_checked(recording) | {"Not tried": untried}).items():
         for why in dict.fromkeys(reasons.values()):
             names = ", ".join(name for name in reasons if reasons[name] == why)
             notes.append(f"{title}: {names} ({as_clause(why)}).")
     return list(map(printable, notes))
 
 
-def not_checked(recording: Recording) -> dict[str, str]:
-    """Return the default checks that do not fit this service, each with the reason."""
+def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
+    """Return the default checks that do not fit this run, each with the reason, by their title in a report."""
     why = 'they need terms: if the leader tells its term, add answer = "term" to `leader`'
     without_terms = {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
-    return without_terms | skipped_checks(recording)
+    return {"Not checked": without_terms, "Not applicable": skipped_checks(recording)}
 
 
 def not_tried(recording: Recording) -> dict[str, str]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict, replace
 
+from chaosctl.analysis.checks import OPTIONAL_CHECKS
 from chaosctl.analysis.history.recording import RunInfo, VocabularyInfo
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.targets import target_names
@@ -259,9 +260,15 @@ class PatternSubject(Subject):
                 price=dict(self.pattern.price),
                 vulnerable_step=self.pattern.vulnerable_step,
                 always_answers=self.always_answers,
+                optional_checks=self._optional_checks(),
             ),
         )
         return self._with_vocabulary(self._with_quorums(info, options))
+
+    def _optional_checks(self) -> tuple[str, ...]:
+        expect = self.experiment.expect
+        defaults = set(self.pattern.checks).difference(expect.checks, expect.violates)
+        return tuple(name for name in OPTIONAL_CHECKS if name in defaults)
 
     def _with_quorums(self, info: RunInfo, options: Options) -> RunInfo:
         """Add how many members the pattern needs to serve, to elect a leader, and to take over from a lost leader."""

@@ -107,7 +107,7 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     [
         ("always", 'success = { cluster = { head = "{name}" } }', "all running members named n1"),
         ("forgets", 'same = ["me", "cluster.head"]', "n2: n1, n3: none"),
-        ("never", 'success = { "cluster.head" = "{name}" }', "Not checked: leader-agreed"),
+        ("never", 'success = { "cluster.head" = "{name}" }', "Not applicable: leader-agreed"),
     ],
 )
 def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, comparison, outcome):

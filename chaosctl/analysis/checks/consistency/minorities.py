@@ -20,21 +20,38 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.advice import load_key, not_applicable
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
 from chaosctl.support.units import NS_PER_S
+
+
+class _MinorityHasClients:
+    """The need that, if there are minorities, clients can send to one of them."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        sides = list(_minority_sides(recording))
+        if not sides or any(side.has_clients for side in sides):
+            return None
+        calls = sorted(calls_of(recording), key=_sent_ns)
+        if any(side.received(calls) for side in sides):  # A script or a failover may reach any node.
+            return None
+        return not_applicable(recording, "No side without a majority has clients.")
 
 
 class MinoritySilent:
     """A side of a partition without a majority completes no operation that starts there.
 
     Only nodes that vote count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of
-    that node. A leader may use a lease that it got before the partition.
+    that node. A leader may use a lease that it got before the partition. If no such side has clients, the check is
+    reported as not applicable.
     """
 
     timing = Timing.TRUE_TIMES  # It compares requests with the periods of partitions and leases.
-    needs = (Sent(),)
+    needs = (_MinorityHasClients(),)
 
     def judge(self, recording: Recording) -> CheckResult:
+        if unknown := Sent().unmet_in(recording):  # Not among the needs, because that would skip the check.
+            return unknown
         sides = list(_minority_sides(recording))
         calls = sorted(calls_of(recording), key=_sent_ns)
         request_count = 0
@@ -49,8 +66,7 @@ class MinoritySilent:
         # request. The exception is a pattern whose run never had a minority: it passes without one.
         needs_request = bool(sides) or recording.info.subject_kind != "pattern"
         if needs_request and not request_count:
-            # The lease must expire first. After that, clients get one second to send requests.
-            advice = f"Cut off a minority for at least {1 + recording.info.membership.lingers:g} s."
+            advice = _advice_for_request(recording, sides)
             return untested("Clients sent no operation to a side without a majority.").with_advice(advice)
         when = f"over {recording.info.membership.lingers:g} s into" if recording.info.membership.lingers else "during"
         why = f"No side without a majority completed an operation that began {when} a partition."
@@ -65,6 +81,7 @@ class _Minority(NamedTuple):
     end_ns: int
     fault_occurrence: int
     """Identifies the partition among the faults of the run, so that the evidence can cite it."""
+    has_clients: bool
 
     def received(self, calls: list[Call]) -> list[Call]:
         """Return the calls that began while this side must not serve, and that went only to nodes of this side.
@@ -94,7 +111,23 @@ def _minority_sides(recording: Recording) -> Iterator[_Minority]:
         quorums = [quorum_at(recording, fault.start_ns), quorum_at(recording, fault.end_ns)]
         for group in fault.row.groups:
             if not any(quorum.is_met_by(group) for quorum in quorums):
-                yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence)
+                has_clients = any(node in info.nodes and node not in info.load.nodes_without_clients for node in group)
+                yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence, has_clients)
+
+
+def _advice_for_request(recording: Recording, sides: list[_Minority]) -> str:
+    """Return what to change so that a minority gets a request."""
+    # The lease must expire first. After that, clients get one second to send requests.
+    long_enough = f"for at least {1 + recording.info.membership.lingers:g} s"
+    if not sides:
+        return f"Cut off a minority {long_enough}."
+    side = max(sides, key=lambda each: (each.has_clients, each.end_ns - each.start_ns))
+    nodes = ", ".join(sorted(side.nodes))
+    if recording.info.load.is_scripted:
+        return f"Add an operation for {nodes} to workload.script, shortly before the partition ends."
+    if side.end_ns - side.start_ns < NS_PER_S:
+        return f"Cut off {nodes} {long_enough}."
+    return f"Keep {nodes} running during the partition, and raise {load_key(recording)}."
 
 
 def _report_minority_answer(recording: Recording, call: Call, side: _Minority) -> CheckResult:

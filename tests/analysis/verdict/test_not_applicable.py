@@ -1,0 +1,40 @@
+"""A default check that cannot apply is reported, and does not prevent a pass. One that lacks evidence does."""
+
+import pytest
+
+from chaosctl.reports.details.limits import untested_notes
+
+pytestmark = pytest.mark.thorough
+
+# n3 is the resource, to which no client sends.
+LEASE = """
+duration = "3s"
+system = { pattern = "lease", nodes = 3 }
+workload.rate = 20
+"""
+
+
+def isolate(node: str, duration: str) -> str:
+    return (
+        f'faults=[{{ kind = "partition", shape = "isolate", target = "{node}", at = "1s", duration = "{duration}" }}]'
+    )
+
+
+def test_a_minority_without_clients_is_not_applicable(simulate):
+    run = simulate(LEASE, 3, [isolate("n3", "2s")])
+    assert run.verdict == "pass", run.why
+    assert "minority-silent" not in run.finished.verdict.checks
+    assert "Not applicable: minority-silent" in " ".join(untested_notes(run.finished.recording))
+
+
+def test_a_check_that_the_file_names_is_never_skipped(simulate):
+    run = simulate(LEASE, 3, [isolate("n3", "2s"), 'expect.checks=["minority-silent"]'])
+    assert run.verdict == "unknown"
+    assert "Remove this check" in run.why
+
+
+def test_a_minority_whose_clients_had_no_time_is_unknown_until_the_advice_is_followed(simulate):
+    run = simulate(LEASE, 3, [isolate("n2", "401ms")])
+    assert run.verdict == "unknown"
+    assert "Cut off n2 for at least 1.4 s" in run.why
+    assert simulate(LEASE, 3, [isolate("n2", "1.4s")]).finished.verdict.checks["minority-silent"].result == "pass"
