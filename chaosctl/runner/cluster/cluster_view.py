@@ -4,7 +4,7 @@ A cluster such as Raft's can change its membership. Its nodes at any moment are 
 been added yet, or has been removed, is a *spare*.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 
 from chaosctl.analysis.history.event_types import MalformedEventError
@@ -28,6 +28,7 @@ class ClusterView:
         self._leader_event, self._stepped_down_event = leader_events
         self.voters = tuple(by_name)
         """The nodes that count for a majority now."""
+        self.on_voters_changed: Callable[[], None] = lambda: None
         self._voters_index = 0  # The index of the entry in the replicated log that named the current voters.
         # The voters as each node last reported them. Unlike `voters`, they may be uncommitted.
         self._reported_voters: dict[str, list[str]] = {}
@@ -82,3 +83,4 @@ class ClusterView:
         if change.index > self._voters_index:
             self._voters_index = change.index
             self.set_voters(change.members, candidates=self.voters)
+            self.on_voters_changed()

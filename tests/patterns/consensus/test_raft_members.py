@@ -2,6 +2,7 @@
 
 import pytest
 
+from chaosctl.analysis.history.calls import workload_calls
 from tests.patterns.runs import sent_messages, with_faults
 
 CLUSTER = """
@@ -75,3 +76,26 @@ def test_an_emptied_follower_is_refilled(operate):
     run = operate(crash("n3", "500ms", duration="100ms", disk="wipe"), crash("n2", "1200ms"))
     assert run.verdict == "pass"
     assert run.metric("downtime") < 0.5
+
+
+@pytest.mark.parametrize("load", ["rate = 60", 'rate = 60, arrivals = "poisson"', "clients = 5"])
+def test_a_node_has_clients_only_while_it_is_a_member(simulate, load):
+    text = CLUSTER.replace("workload.rate = 30", f'workload = {{ {load} }}\nnetwork.latency = "10ms"')
+    faults = with_faults(stand("n1", "0s"), change("add", "n4", "500ms"), change("remove", "n3", "1s"))
+    recording = simulate(text, overrides=[faults, "duration=1500ms"]).finished.recording
+    commits = [row for row in recording.events if row.event == "members_committed"]
+    added_ns = min(row.time for row in commits if "n4" in row.fields["members"])
+    removed_ns = min(row.time for row in commits if "n3" not in row.fields["members"])
+
+    def homes_between(start_ns, end_ns):
+        return {call.home for call in workload_calls(recording) if start_ns < call.due_ns < end_ns}
+
+    assert homes_between(-1, added_ns) == {"n1", "n2", "n3"}
+    assert homes_between(added_ns, removed_ns) == {"n1", "n2", "n3", "n4"}
+    assert homes_between(removed_ns, recording.info.end_ns) == {"n1", "n2", "n4"}
+
+
+def test_the_only_client_moves_to_a_member_when_its_node_is_removed(simulate):
+    text = CLUSTER.replace("workload.rate = 30", 'workload.clients = 1\nnetwork.latency = "10ms"')
+    run = simulate(text, overrides=[with_faults(stand("n2", "0s"), change("remove", "n1", "300ms"))])
+    assert {call.node for call in workload_calls(run.finished.recording) if 2e9 < call.due_ns < 3e9} == {"n2"}
