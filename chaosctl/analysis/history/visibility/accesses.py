@@ -177,16 +177,9 @@ def hashable_set(values: list[Any]) -> set[Hashable]:
 
 
 def missed_by_final_reads(reads: list[Read]) -> set[Write]:
-    """Return the writes that a node's final read missed, and that the node did not return when asked again."""
-    missed: defaultdict[tuple[str, str], set[Write]] = defaultdict(set)  # By node and key.
-    for read in reads:
-        if not read.call.invoked.final:
-            continue
-        node = read.call.node
-        returned_values = hashable_set(read.values)
-        still_missing = {write for write in missed[node, read.key] if write.value not in returned_values}
-        missed[node, read.key] = still_missing.union(read.missed)
-    return set().union(*missed.values())
+    """Return the writes that a node's final read missed. If the node was read again, only the last response counts."""
+    last_reads = {(read.call.node, read.key): read for read in reads if read.call.invoked.final}
+    return set().union(*(read.missed for read in last_reads.values()))
 
 
 def vanished_writes(reads: list[Read]) -> dict[Write, list[Read]]:

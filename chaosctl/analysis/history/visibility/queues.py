@@ -8,6 +8,7 @@ or a poll returns only some of the messages, so an absent one is not always miss
 """
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Hashable
 
 from chaosctl.analysis.history.calls import calls_of, successful_calls
@@ -24,7 +25,6 @@ from chaosctl.analysis.history.visibility.accesses import (
     hashable,
     hashable_set,
     keyed_writes,
-    missed_by_final_reads,
 )
 from chaosctl.support.units import END_OF_TIME
 
@@ -72,7 +72,20 @@ def compare_logs(recording: Recording) -> Visibility:
                 if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
                     read.missed.append(write)
             reads.append(read)
-    return Visibility(writes, reads, missed_by_final_reads(reads))
+    return Visibility(writes, reads, _skipped_by_final_polls(reads))
+
+
+def _skipped_by_final_polls(reads: list[Read]) -> set[Write]:
+    """Return the writes that a node's final poll missed, and no later one returned. Each shows a part of the log."""
+    missed: defaultdict[tuple[str, str], set[Write]] = defaultdict(set)  # By node and key.
+    for read in reads:
+        if not read.call.invoked.final:
+            continue
+        node = read.call.node
+        returned_values = hashable_set(read.values)
+        still_missing = {write for write in missed[node, read.key] if write.value not in returned_values}
+        missed[node, read.key] = still_missing.union(read.missed)
+    return set().union(*missed.values())
 
 
 class _Dequeues:

@@ -78,10 +78,7 @@ def compare_sets(recording: Recording) -> Visibility:
             if removal.value in returned_values:
                 read.missed.append(removal)
 
-    lost: set[Write] = set()
-    for read in reads:
-        if read.call.invoked.final:
-            lost.update(read.missed)
+    lost = missed_by_final_reads(reads)
     return Visibility(sorted(adds + removals, key=lambda write: write.invocation_index), reads, lost)
 
 
