@@ -38,6 +38,7 @@ pytest_plugins = ["tests.budget", "tests.shards"]
 
 # pytest explains a failed `assert` only in test modules, and in those that it is told about.
 pytest.register_assert_rewrite(
+    "tests.analysis.metrics.truths",
     "tests.analysis.verdict.judging",
     "tests.applications.execution.runs",
     "tests.reports.run_files",

@@ -106,11 +106,10 @@ def _row(step: CrashStep, walkthrough: Walkthrough, recording: Recording) -> Cra
 
 def _nodes_in_doubt(recording: Recording, time_ns: int) -> Iterator[str]:
     for branch in branches_of(recording):
-        doubt = branch.doubt
-        if doubt is None or doubt.prepare.time >= time_ns:
-            continue
-        if doubt.outcome is None or doubt.outcome.time >= time_ns:
-            yield branch.node
+        for prepare, outcome in branch.doubts():
+            is_resolved = outcome is not None and outcome.time < time_ns
+            if prepare.time < time_ns and not is_resolved:
+                yield branch.node
 
 
 def _reactions(recording: Recording, walkthrough: Walkthrough, crash_ns: int) -> Iterator[_Reaction]:

@@ -44,6 +44,11 @@ class LeaderTerm:
     is_over: bool = False
     """False if the node still led when the run ended."""
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether the term ended in the instant in which it began, so that the node never acted as the leader."""
+        return self.is_over and self.start_ns == self.end_ns
+
 
 class Overlap(NamedTuple):
     """A time in which several nodes led. `nodes` has them in the order of their claims."""
@@ -138,7 +143,12 @@ def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
 
 def polling_precision_ns(recording: Recording) -> int:
     """Return how late the start of a term may have been seen at most; 0 if the nodes reported it themselves."""
-    return max(map(_within_ns, node_events(recording, recording.info.leader_event or "")), default=0)
+    return max(polling_delays_ns(recording).values(), default=0)
+
+
+def polling_delays_ns(recording: Recording) -> dict[int, int]:
+    """Return for the recorded start of each term how much earlier it may really have been."""
+    return {row.time: _within_ns(row) for row in node_events(recording, recording.info.leader_event or "")}
 
 
 def overlaps_of(recording: Recording, *, with_silent: bool = False, only_running: bool = False) -> list[Overlap]:

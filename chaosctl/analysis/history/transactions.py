@@ -10,7 +10,7 @@ A `gid` is the global ID of a transaction. A branch is *in doubt* from its prepa
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -70,16 +70,17 @@ class Branch(msgspec.Struct):
                 break
         return effects
 
-    @property
-    def doubt(self) -> Doubt | None:
-        """The first prepare and the outcome that followed it, if any; None if the branch never prepared."""
+    def doubts(self) -> Iterator[Doubt]:
+        """Yield each time in doubt. There are several if a late request prepares the branch again after its outcome."""
         prepare = None
         for event in self.events:
             if prepare is None and isinstance(event, Prepared):
                 prepare = event
             elif prepare is not None and isinstance(event, Committed | Aborted):
-                return Doubt(prepare, outcome=event)
-        return None if prepare is None else Doubt(prepare, outcome=None)
+                yield Doubt(prepare, outcome=event)
+                prepare = None
+        if prepare is not None:
+            yield Doubt(prepare, outcome=None)
 
     @property
     def is_in_doubt(self) -> bool:

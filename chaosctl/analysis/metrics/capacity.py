@@ -14,7 +14,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.spans import merge_spans, total_length_ns
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import CPU
 from chaosctl.support.units import NS_PER_S
 
@@ -70,7 +70,8 @@ class OverloadTime:
         overloads = overloads_of(observed.recording)
         spans = merge_spans((overload.start_ns, overload.end_ns) for overload in overloads)
         value = MeasuredValue(total_length_ns(spans) / NS_PER_S, samples=len(samples))
-        if any(overload.is_lasting for overload in overloads):
+        is_lasting = any(overload.is_lasting for overload in overloads)
+        if is_lasting or observed.may_be_longer([Interval(*span) for span in spans]):
             value.mark_as_lower_bound()
         return [value]
 

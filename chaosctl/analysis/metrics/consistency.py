@@ -56,7 +56,7 @@ class LostWrites:
     then 2, and both are acknowledged. A read that begins afterwards and returns 1 is *stale*, and *misses* the write of
     2. A write to a register is lost in any of these cases:
 
-    - A final read misses it. If another node has the write, that read must have come at least 1 s after it.
+    - A node's last final read misses it. If another node has the write, that read must have come at least 1 s after it.
     - Every node misses it after a crash, and no read returns it again.
     - Its node reports the event `discarded` for it, and no final read returns it.
 
@@ -93,6 +93,9 @@ class StaleReads:
     """Share of successful reads that missed a write which was acknowledged before they began.
 
     A client writes 1 and then 2, and both are acknowledged. A read that begins afterwards and returns 1 is stale.
+
+    The value for the whole run includes the grace period, because a node that chaosctl has just restarted may serve old
+    data. Final reads count for `lost-writes` instead. For a ratio that does not depend on `grace`, select a phase.
 
     A run without stale reads need not be linearizable: the check `linearizable` decides that.
     """

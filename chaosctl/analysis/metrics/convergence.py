@@ -1,22 +1,28 @@
 """How long a write took to become visible everywhere: its *lag*.
 
     write acknowledged     read misses it     read misses it     read shows it
-    |---------------- lag --------------------|
+    |---------------- at least ---------------|
+    |---------------- at most --------------------------------------------------|
 
-For the values of a store, `history/visibility/` says which reads missed which writes. If even the final reads miss a
-write, its lag is an open interval. The lags of transfers, orders and repairs come from the events of the nodes.
+For the values of a store, `history/visibility/` says which reads missed which writes. The lags of transfers, orders and
+repairs come from the events of the nodes, and are exact.
 """
 
-from typing import ClassVar
+from bisect import bisect_right
+from collections import defaultdict
+from operator import attrgetter, itemgetter
+from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.calls import successful_calls
+from chaosctl.analysis.history.event_types import MalformedEventError
+from chaosctl.analysis.history.event_types.storage import Stored
 from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired, Settled
 from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import Write
+from chaosctl.analysis.history.visibility.accesses import Read, Write, missed_by_final_reads
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import (
     PHASES,
@@ -24,19 +30,24 @@ from chaosctl.analysis.metrics.metric import (
     Direction,
     Interval,
     Observed,
-    clip_to_phase,
     longest_duration,
+    longest_part_s,
 )
 from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
+from chaosctl.support.units import END_OF_TIME
 
 
 class ConvergenceTime:
     """Longest time until a write was visible everywhere.
 
-    If a write is acknowledged at 2 s and the last read that misses it begins at 2.4 s, it took 0.4 s. Only reads reveal
-    this time, so more frequent reads make it more precise.
+    If a write is acknowledged at 2 s and the last read that misses it begins at 2.4 s, the value is 0.4 s. The write
+    may have arrived later than that: until every node was read again, or until all replicas reported the same version
+    (event `stored`). So the truth lies within `extra.bounds`, and a threshold between them is `unknown`. More reads of
+    fewer keys narrow the bounds.
 
+    - If no read missed a write and no replica reports versions, the value is 0, as for a linearizable store.
+    - Without versions, the bounds follow a write from the grace period only until the load ends, or its last miss.
     - A transfer is timed from its first commit to its last.
     - An order is timed until it is settled, and damaged data until it is repaired.
     - A phase counts only its own part of the time. If a fault ends at 2.3 s in this example, `after` gets 0.1 s.
@@ -53,75 +64,116 @@ class ConvergenceTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time per phase; nothing if no write could be observed."""
-        lags = [
-            *_write_lags(observed.recording),
-            *_transfer_lags(observed),
-            *_order_lags(observed),
-            *_repair_lags(observed),
-        ]
+        writes = _write_lags(observed)
+        lags = [write.at_least for write in writes]
+        lags += [*_transfer_lags(observed), *_order_lags(observed), *_repair_lags(observed)]
         if not lags:
             return []
 
-        hidden_lags = _hidden_lags(observed.recording)
-        unconfirmed = _unconfirmed_lags(observed)
+        hidden = _hidden_lags(observed.recording)
+        possible = [write.at_most for write in writes]
+        # With rare reads, any write waits long for its confirmation, which would make a held one look ordinary.
+        missed = [write.at_most for write in writes if write.at_least.seconds]
         values = []
-        for phase in PHASES:
-            parts = clip_to_phase(phase, lags, observed)
-            if not parts:
-                continue
-            value = longest_duration(observed, parts, phase=phase)
-            longest_s = value.value or 0
-            if any(part.seconds > longest_s for part in clip_to_phase(phase, hidden_lags, observed)):
-                value.mark_as_lower_bound()  # A read may have hidden a longer lag.
-            if observed.phases.cut_off_by_repair(unconfirmed, phase):
+        for phase in filter(observed.phases.spans, PHASES):
+            value = longest_duration(observed, lags, phase)
+            at_least_s = value.value or 0
+            at_most_s = longest_part_s(observed, possible, phase)
+            is_cut_off = observed.may_be_longer(possible, phase) or observed.may_be_longer(missed, phase)
+            if is_cut_off or longest_part_s(observed, hidden, phase) > at_least_s:
                 value.mark_as_lower_bound()
+            elif at_most_s > at_least_s:
+                value.extra["bounds"] = [at_least_s, at_most_s]
             values.append(value)
         return values
 
 
-def _write_lags(recording: Recording) -> list[Interval]:
-    """Return for each acknowledged write how long reads missed it.
+class _WriteLag(NamedTuple):
+    at_least: Interval
+    at_most: Interval
+    """It is open and has no end if a node that missed the write was never seen to have it."""
 
-    If a run has only final reads, it does not show when a write arrived, and the result is empty.
-    """
-    visibility = visibility_of(recording)
+
+def _write_lags(observed: Observed) -> list[_WriteLag]:
+    """Return the lag of each acknowledged write; none if the run has only final reads, which show no times."""
+    visibility = visibility_of(observed.recording)
     if all(read.call.invoked.final for read in visibility.reads):
         return []
 
-    last_miss_ns = {}
-    last_final_reads = {}
+    reads_by_key: defaultdict[str, dict[str, list[Read]]] = defaultdict(dict)
+    last_misses: dict[Write, dict[str, Read]] = {}
     for read in visibility.reads:
+        node = read.call.node
+        reads_by_key[read.key].setdefault(node, []).append(read)
         # An `unmerged` write had not reached the node either, although the read returned a newer value.
         for write in read.missed + read.unmerged:
-            last_miss_ns[write] = read.call.invoked.time
-        if read.call.invoked.final:
-            last_final_reads[read.call.node, read.key] = read
-    # Clients may repeat a final read. Only the last one of each node and key says that a write never arrived.
-    never_seen = {write for read in last_final_reads.values() for write in read.missed}
+            last_misses.setdefault(write, {})[node] = read
+    agreements = _agreements(observed.recording)
+    never_arrived = missed_by_final_reads(visibility.reads)
 
     lags = []
     for write in visibility.writes:
-        if write.call.outcome == "ok":
-            acknowledged_ns = write.call.ended_ns
-            until_ns = last_miss_ns.get(write, acknowledged_ns)
-            lags.append(Interval(acknowledged_ns, until_ns, is_open=write in never_seen))
+        if write.call.outcome != "ok":
+            continue
+        acknowledged_ns = write.call.ended_ns
+        misses = last_misses.get(write, {})
+        missed_ns = max((read.call.invoked.time for read in misses.values()), default=acknowledged_ns)
+        if write in never_arrived:
+            arrived_ns = END_OF_TIME
+        elif last_misses or agreements:
+            read_ns = _read_everywhere_ns(write, misses, reads_by_key[write.key])
+            arrived_ns = min(read_ns, _next_agreement_ns(agreements.get(write.key, []), missed_ns))
+            # Only the final reads follow the last writes, and that says nothing about the system's speed.
+            if acknowledged_ns > observed.phases.duration_ns and not agreements:
+                arrived_ns = min(arrived_ns, max(missed_ns, observed.phases.end_ns))
+        else:
+            arrived_ns = acknowledged_ns
+        at_most = Interval(acknowledged_ns, arrived_ns, is_open=arrived_ns == END_OF_TIME)
+        lags.append(_WriteLag(Interval(acknowledged_ns, missed_ns), at_most))
     return lags
 
 
-def _unconfirmed_lags(observed: Observed) -> list[Span]:
-    """Return for each missed write the time until every node that had missed it was read again.
+def _read_everywhere_ns(write: Write, last_misses: dict[str, Read], reads_by_node: dict[str, list[Read]]) -> int:
+    """Return by when each node that was still read had shown a write for good; END_OF_TIME if one never did."""
+    shown_ns = write.call.ended_ns
+    for node, reads in reads_by_node.items():
+        since_index = last_misses[node].invocation_index if node in last_misses else write.ack_index
+        position = bisect_right(reads, since_index, key=attrgetter("invocation_index"))
+        if position < len(reads):
+            shown_ns = max(shown_ns, reads[position].call.ended_ns)
+        elif node in last_misses:
+            return END_OF_TIME
+    return shown_ns
 
-    A lag ends with a miss, which may come just before chaosctl's repair. Only the next read shows that it was over.
-    """
-    next_read_ns: dict[tuple[str, str], int] = {}  # By node and key.
-    confirmed_ns: dict[Write, int] = {}
-    for read in reversed(visibility_of(observed.recording).reads):
-        replica = read.call.node, read.key
-        until_ns = next_read_ns.get(replica, observed.phases.end_ns)
-        for write in read.missed + read.unmerged:
-            confirmed_ns[write] = max(until_ns, confirmed_ns.get(write, 0))
-        next_read_ns[replica] = read.call.ended_ns
-    return [(write.call.ended_ns, until_ns) for write, until_ns in confirmed_ns.items()]
+
+def _agreements(recording: Recording) -> dict[str, list[Span]]:
+    """Return for each key when all its replicas had the same version, in order; nothing if they report none."""
+    try:
+        events = events_of(recording, Stored)
+    except MalformedEventError:  # A program may use this name for an event of its own.
+        return {}
+    events_by_key: defaultdict[str, list[Stored]] = defaultdict(list)
+    for event in events:
+        events_by_key[str(event.key)].append(event)
+
+    agreements: dict[str, list[Span]] = {key: [] for key in events_by_key}
+    for key, key_events in events_by_key.items():
+        versions = dict.fromkeys(event.node for event in key_events)
+        ends_ns = [event.time for event in key_events[1:]] + [END_OF_TIME]
+        for event, end_ns in zip(key_events, ends_ns, strict=True):
+            versions[event.node] = event.version
+            if all(version == event.version for version in versions.values()):
+                agreements[key].append((event.time, end_ns))
+    return agreements
+
+
+def _next_agreement_ns(agreements: list[Span], since_ns: int) -> int:
+    """Return the first moment from `since_ns` on at which the replicas agreed, or END_OF_TIME."""
+    position = bisect_right(agreements, since_ns, key=itemgetter(1))
+    if position == len(agreements):
+        return END_OF_TIME
+    start_ns, _ = agreements[position]
+    return max(since_ns, start_ns)
 
 
 def _hidden_lags(recording: Recording) -> list[Interval]:

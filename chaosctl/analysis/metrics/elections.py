@@ -23,7 +23,15 @@ from chaosctl.analysis.history.leadership import (
 from chaosctl.analysis.history.phases import ALL, FAULTS, FaultPeriod
 from chaosctl.analysis.history.spans import intersect_spans, merge_spans, total_length_ns
 from chaosctl.analysis.metrics.failover import with_polling_precision
-from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed, counts_by_phase
+from chaosctl.analysis.metrics.metric import (
+    PHASES,
+    Dimension,
+    Direction,
+    Interval,
+    Observed,
+    counts_by_phase,
+    longest_duration,
+)
 from chaosctl.analysis.metrics.needs import LEADER, PARTITION, AnyOf
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -72,6 +80,7 @@ class DualLeaderTime:
         for start_ns, end_ns in certain_spans:
             if any(start_ns < repair_ns < end_ns for repair_ns in repairs_ns):
                 lasted_until_repair = True
+        waits = [Interval(start, end, is_open=end == observed.phases.end_ns) for start, end in possible_spans]
 
         values = []
         for phase in PHASES:
@@ -82,7 +91,7 @@ class DualLeaderTime:
             possible_ns = total_length_ns(intersect_spans(possible_spans, phase_spans))
             value = MeasuredValue(certain_ns / NS_PER_S, samples=1, phase=phase)
             is_cut_off = lasted_until_repair and phase in (ALL, FAULTS)
-            if certain_ns < possible_ns or is_cut_off or observed.phases.cut_off_by_repair(possible_spans, phase):
+            if certain_ns < possible_ns or is_cut_off or observed.may_be_longer(waits, phase):
                 value.mark_as_lower_bound()
             values.append(value)
         return with_polling_precision(values, observed)
@@ -119,15 +128,11 @@ class LeaderConvergenceTime:
                 heals_ns.remove(partition.end_ns)  # Partitions that heal together count once.
                 convergence = _convergence_after(observed, partition)
                 convergences.append(convergence)
-                waits.append((partition.end_ns, partition.end_ns + to_ns(convergence["seconds"])))
+                end_ns = partition.end_ns + to_ns(convergence["seconds"])
+                waits.append(Interval(partition.end_ns, end_ns, is_open="at_least" in convergence))
         if not convergences:
             return []
-
-        slowest = max(convergences, key=lambda convergence: convergence["seconds"])
-        value = MeasuredValue(slowest["seconds"], samples=len(convergences), extra={"each": convergences})
-        if slowest.get("at_least") or phases.cut_off_by_repair(waits):
-            value.mark_as_lower_bound()
-        return [value]
+        return [longest_duration(observed, waits, each=convergences)]
 
 
 class FencedWrites:

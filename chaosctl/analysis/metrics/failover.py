@@ -4,7 +4,7 @@
     |───── detect-time ────────|                                |
     |───── takeover-time ───────────────────────────────────────|
 
-A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or leaves it without a
+A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or cuts it off from a
 majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
 
 The leader of a task queue copies its records to a standby, which is *promoted* if the leader fails. The standby may
@@ -17,7 +17,13 @@ from typing import ClassVar, NamedTuple
 from chaosctl.analysis.history.event_types.consensus import Suspected, TaskStarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.leadership import LeaderTerm, leader_at, leader_failures, polling_precision_ns
+from chaosctl.analysis.history.leadership import (
+    LeaderTerm,
+    leader_at,
+    leader_failures,
+    polling_delays_ns,
+    polling_precision_ns,
+)
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
@@ -25,16 +31,18 @@ from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
 from chaosctl.faults.row import FaultRow
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
 class DetectTime:
     """Time from a fault that hit the leader until a node suspects it or starts an election. The longest counts.
 
-    If the leader crashes at 1 s and the first election starts at 1.2 s, the value is 0.2 s.
+    If the leader crashes at 1 s and the first election starts at 1.2 s, the value is 0.2 s. Nodes that a partition had
+    already separated from the leader do not count. If no node reacted or took over, the value is a lower bound.
 
     The pattern `failure-detector` has no leader. There, the time runs from a crash until a monitor suspects the node
-    permanently. It is a lower bound if the node stayed down and some monitor never did so.
+    permanently. It is a lower bound if some monitor never did so, although the node stayed down, or was down for longer
+    than the other detections took.
     """
 
     unit: ClassVar[str] = "s"
@@ -44,7 +52,7 @@ class DetectTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
-        detections = list(crash_detections(observed))
+        detections = crash_detections(observed)
         if detections:  # The nodes are failure detectors.
             mean_s = sum(detection.seconds for detection in detections) / len(detections)
             return [longest_duration(observed, detections, mean_s=mean_s)]
@@ -57,10 +65,12 @@ class TakeoverTime:
     This is the failover time. If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
 
     - With several takeovers, the longest counts. `extra.each` lists them all.
+    - A fault hits the leader if it targets it, or if it is a partition that leaves it without a majority.
     - A fault that the leader survived on its own does not count.
     - If no node took over, the value is a lower bound.
     - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
-    - If chaosctl has to poll for the leader, it may see the takeover up to `extra.precision_s` seconds late.
+    - If chaosctl has to poll for the leader, it may see the takeover up to `extra.precision_s` seconds late. The
+      truth then lies within `extra.bounds`, and a threshold between them is `unknown`.
     """
 
     unit: ClassVar[str] = "s"
@@ -72,7 +82,12 @@ class TakeoverTime:
         """Return the longest time; nothing if no fault ended a leader's term."""
         takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
         reactions = list(_awaited_takeovers(observed)) or [takeover for takeover in takeovers if takeover is not None]
-        return with_polling_precision(_longest_reaction(observed, reactions), observed)
+        values = _longest_reaction(observed, reactions)
+        delays_ns = polling_delays_ns(observed.recording)
+        if values and any(delays_ns.values()):
+            proven_ns = [wait.end_ns - delays_ns.get(wait.end_ns, 0) - wait.start_ns for _, wait in reactions]
+            values[0].extra["bounds"] = [max(0, *proven_ns) / NS_PER_S, values[0].value]
+        return with_polling_precision(values, observed)
 
 
 class TasksRepeated:
@@ -136,25 +151,47 @@ def _awaited_takeovers(observed: Observed) -> Iterator[_Reaction]:
 
 
 def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
-    """Yield the time from each fault that hit a leader to the first suspicion or election, if there was one."""
-    elections_ns = [row.time for row in observed.events("became_candidate", "election_started")]
+    """Yield the time from each fault that hit a leader to the first suspicion or election."""
+    elections = [_Alarm(row.time, row.node) for row in observed.events("became_candidate", "election_started")]
     suspicions = events_of(observed.recording, Suspected)
+    if not elections and not suspicions:  # The nodes may not report them.
+        return
     for term, faults in _faults_by_term(observed):
         takeover = _takeover_after(observed, term, faults)
-        reactions_ns = elections_ns + [event.time for event in suspicions if event.of == term.node]
+        alarms = elections + [_Alarm(event.time, event.node) for event in suspicions if event.of == term.node]
         for fault in faults:
+            alarm_ns = _first_alarm_ns(observed, alarms, term.node, fault)
             if takeover is not None and takeover.fault is fault:
-                until_ns = takeover.interval.end_ns
-            else:
-                # The leader survived this fault. A reaction after its end, or after the start of the next fault,
-                # probably has another cause.
-                later_starts = [other.start_ns for other in faults if other.start_ns > fault.start_ns]
-                until_ns = min([fault.end_ns, *later_starts])
-            detections_ns = [time_ns for time_ns in reactions_ns if fault.start_ns < time_ns <= until_ns]
-            if detections_ns:
-                yield _Reaction(fault, Interval(fault.start_ns, min(detections_ns)))
-            elif reactions_ns and until_ns >= fault.end_ns and _silences_until_repair(fault):
-                yield _Reaction(fault, Interval(fault.start_ns, fault.end_ns))
+                if alarm_ns <= takeover.interval.end_ns:
+                    yield _Reaction(fault, Interval(fault.start_ns, alarm_ns))
+                elif observed.may_be_longer([takeover.interval]):
+                    yield takeover
+                break  # Later faults hit a leader that had already failed.
+
+            # The leader survived this fault. An alarm after its end, or after the start of the next fault, probably has
+            # another cause.
+            later_starts_ns = [other.start_ns for other in faults if other.start_ns > fault.start_ns]
+            if alarm_ns <= min([fault.end_ns, *later_starts_ns]):
+                yield _Reaction(fault, Interval(fault.start_ns, alarm_ns))
+
+
+class _Alarm(NamedTuple):
+    """A node suspected the leader, or started an election."""
+
+    time_ns: int
+    node: str
+
+
+def _first_alarm_ns(observed: Observed, alarms: list[_Alarm], leader: str, fault: FaultPeriod) -> int:
+    """Return the time of the first alarm that a fault can have caused, or END_OF_TIME.
+
+    A node that was already separated from the leader raises alarms whatever happens to the leader.
+    """
+    for earlier in observed.phases.faults:
+        if earlier.start_ns < fault.start_ns < earlier.end_ns:
+            separated = _separated_from(leader, earlier.row)
+            alarms = [alarm for alarm in alarms if alarm.node not in separated or alarm.time_ns >= earlier.end_ns]
+    return min((alarm.time_ns for alarm in alarms if alarm.time_ns > fault.start_ns), default=END_OF_TIME)
 
 
 def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[FaultPeriod]]]:
@@ -169,20 +206,25 @@ def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Fault
 
 def _hits_leader(row: FaultRow, leader: str, recording: Recording) -> bool:
     """Return whether a fault targets the leader, or leaves it without a majority."""
-    if row.cuts:  # A partition, given as its blocked links. A link that is blocked in either direction is useless.
-        leader_links = [link for link in row.cuts if leader in link]
-        unreachable = set().union(*leader_links) - {leader}
-    elif row.groups:  # A partition, given as the groups of nodes that still reach each other.
-        other_groups = [group for group in row.groups if leader not in group]
-        unreachable = set().union(*other_groups)
-    else:
+    if not row.cuts and not row.groups:
         return leader in row.targets
-    return not quorum_at(recording, row.time).is_met_by(set(recording.info.nodes) - unreachable)
+    reachable = set(recording.info.nodes) - _separated_from(leader, row)
+    return not quorum_at(recording, row.time).is_met_by(reachable)
+
+
+def _separated_from(leader: str, row: FaultRow) -> set[str]:
+    """Return the nodes that a partition separates from the leader; none for any other fault."""
+    if row.cuts:  # A link that is blocked in either direction is useless.
+        leader_links = [link for link in row.cuts if leader in link]
+        return set().union(*leader_links) - {leader}
+    other_groups = [group for group in row.groups if leader not in group]
+    return set().union(*other_groups)
 
 
 def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
     """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
-    later_terms_ns = [other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns]
+    later_terms = [other for other in observed.terms if other.start_ns > faults[0].start_ns]
+    later_terms_ns = [other.start_ns for other in later_terms if not other.is_empty]
     # A leader that is cut off may not notice that it was replaced. For us, its term ends when the next one starts.
     ended_ns = min([term.end_ns, *later_terms_ns])
     if (later_terms_ns or term.is_over) and (cause := _fault_that_ended_term(observed, faults, ended_ns)):

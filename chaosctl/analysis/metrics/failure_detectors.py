@@ -8,6 +8,7 @@ that runs is a *mistake*, even if that node is paused or partitioned off.
 """
 
 from collections.abc import Iterator
+from math import inf
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.files.measurements import MeasuredValue
@@ -88,8 +89,14 @@ def _totals_by_phase(observed: Observed) -> Iterator[_PhaseTotals]:
             yield _PhaseTotals(phase, watched_ns, wrong_ns, mistakes)
 
 
-def crash_detections(observed: Observed) -> Iterator[Interval]:
-    """Yield how long each failure detector took for each crash (T_D), except where the node restarted first."""
+def crash_detections(observed: Observed) -> list[Interval]:
+    """Return how long each failure detector took for each crash (T_D). The interval of an unnoticed crash is open.
+
+    A node may restart too soon for any detector. So a crash that ended unnoticed within `duration` counts only if it
+    lasted longer than the other detections took.
+    """
+    detections = []
+    unnoticed = []
     for watch in watches_of(observed.recording):
         # A monitor that was itself down for a part of the time had no fair chance to detect the crash.
         fully_watched = [span for span in watch.down if clip_span(span, watch.watching) == [span]]
@@ -97,7 +104,11 @@ def crash_detections(observed: Observed) -> Iterator[Interval]:
             # Only the suspicion that lasts until the restart counts. An earlier one was withdrawn.
             since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
             if since_ns is not None:
-                yield observed.interval(down_ns, since_ns)
+                detections.append(observed.interval(down_ns, since_ns))
             elif up_ns >= observed.phases.duration_ns:
                 # The node stayed down for the rest of the experiment's duration, and the monitor never noticed.
-                yield Interval(down_ns, up_ns, is_open=True)
+                detections.append(Interval(down_ns, up_ns, is_open=True))
+            else:
+                unnoticed.append(Interval(down_ns, up_ns, is_open=True))
+    slowest_s = max((detection.seconds for detection in detections), default=inf)
+    return detections + [crash for crash in unnoticed if crash.seconds > slowest_s]

@@ -8,7 +8,7 @@ for each part of the run that it can measure. The usual parts are the *phases*:
     |------------------ all -----------------|
 
 Faults happen during the experiment's `duration`. Rates and shares for `all` leave the grace period out, because a
-longer one would make them look better.
+longer one would make them look better. Anomalies such as stale reads count whenever they happen.
 
 Most metrics collect their observations, and pass them to one of three functions:
 
@@ -30,8 +30,8 @@ from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.analysis.history.spans import Span, overlapping_spans
-from chaosctl.support.units import NS_PER_S
+from chaosctl.analysis.history.spans import Span, clip_span
+from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)
 
@@ -92,15 +92,35 @@ class Observed:
         phase = self.phases.phase_at(time_ns)
         return (ALL, phase) if time_ns < self.phases.duration_ns else (phase,)
 
+    def phases_of_anomaly(self, time_ns: int) -> tuple[PhaseName, ...]:
+        """Return the phases in which a read counts that may be wrong: its own and `all`, or none before the load."""
+        return (ALL, self.phases.phase_at(time_ns)) if time_ns >= 0 else ()
+
     def interval(self, start_ns: int, end_ns: int | None) -> "Interval":
         """Return the interval between two times. If `end_ns` is None, it is open and lasts until the run ends.
 
         An end before the start gives an empty interval, as when a node was already suspected before it crashed.
         """
         if end_ns is None:
-            began_in_grace = start_ns > self.phases.duration_ns
-            return Interval(start_ns, max(start_ns, self.phases.end_ns), is_open=True, began_in_grace=began_in_grace)
+            return Interval(start_ns, max(start_ns, self.phases.end_ns), is_open=True)
         return Interval(start_ns, max(start_ns, end_ns))
+
+    def may_be_longer(self, waits: list["Interval"], phase: PhaseName = ALL) -> bool:
+        """Return whether a time that rests on these waits of one kind is only a lower bound in this phase.
+
+        That is so if chaosctl has cut one of them off, by its repair of the faults or by the end of the run. Even a
+        short one might have become the longest. Ordinary work is in flight at the end too, so an open wait is ignored
+        if it began in the grace period, and another one from that period took longer and ended.
+        """
+        phases = self.phases
+        if phases.cut_off_by_repair([wait.span for wait in waits], phase):
+            return True
+        if phase not in (ALL, phases.phase_at(phases.end_ns - 1)):
+            return False
+        ordinary = [wait for wait in waits if wait.start_ns > phases.duration_ns and not wait.is_open]
+        ordinary_s = max((wait.seconds for wait in ordinary), default=0)
+        still_open = [wait for wait in waits if wait.is_open]
+        return any(wait.start_ns <= phases.duration_ns or wait.seconds >= ordinary_s for wait in still_open)
 
     def events(self, *names: str) -> list[EventRow]:
         """Return the events with these names as raw rows. To read an event's own fields, use `events_of` instead."""
@@ -113,8 +133,6 @@ class Interval(NamedTuple):
     start_ns: int
     end_ns: int
     is_open: bool = False
-    began_in_grace: bool = False
-    """Whether an open interval began after all faults. It may then be ordinary work that the run's end has cut off."""
 
     @property
     def seconds(self) -> float:
@@ -125,14 +143,6 @@ class Interval(NamedTuple):
     def span(self) -> Span:
         """The start and the end."""
         return self.start_ns, self.end_ns
-
-    def within(self, start_ns: int, end_ns: int) -> "Interval":
-        """Return the part between two times, which may be empty."""
-        start_ns = max(start_ns, self.start_ns)
-        end_ns = min(end_ns, self.end_ns)
-        if start_ns >= end_ns:
-            return Interval(start_ns, start_ns)
-        return self._replace(start_ns=start_ns, end_ns=end_ns)
 
 
 class ShareSample(NamedTuple):
@@ -145,41 +155,37 @@ class ShareSample(NamedTuple):
 def longest_duration(
     observed: Observed, intervals: list[Interval], phase: PhaseName = ALL, node: str = "", **extra: object
 ) -> MeasuredValue:
-    """Return the length of the longest interval in seconds. `intervals` must not be empty.
+    """Return the longest part of any interval within a phase, in seconds. It is a lower bound if it `may_be_longer`.
 
-    The value is only a lower bound if the longest interval is still open, or if a shorter interval might have grown
-    longer. We assume this of an interval that stayed open for the whole grace period, and of an interval that ended
-    only because chaosctl repaired the remaining faults.
-
-    `phase`, `node` and `extra` label the value. They do not select intervals.
+    `node` and `extra` label the value. They do not select intervals.
     """
-    longest_s = max(interval.seconds for interval in intervals)
+    longest_s = longest_part_s(observed, intervals, phase)
     value = MeasuredValue(longest_s, samples=len(intervals), phase=phase, node=node, extra=extra)
-    still_open = [interval for interval in intervals if interval.is_open]
-    may_be_longer = any(each.seconds == longest_s or not each.began_in_grace for each in still_open)
-    if may_be_longer or observed.phases.cut_off_by_repair([each.span for each in intervals], phase):
+    if observed.may_be_longer(intervals, phase):
         value.mark_as_lower_bound()
     return value
 
 
-def clip_to_phase(phase: PhaseName, intervals: list[Interval], observed: Observed) -> list[Interval]:
-    """Return the longest part of each interval within a phase; nothing if the run has no such phase."""
+def longest_part_s(observed: Observed, intervals: list[Interval], phase: PhaseName) -> float:
+    """Return the longest part of any interval within a phase, or 0."""
     if phase == ALL:
-        return intervals
-    spans = observed.phases.spans(phase)
-    if not spans:
-        return []
-    longest_parts = []
+        return max((interval.seconds for interval in intervals), default=0.0)
+    spans = []
+    for start_ns, end_ns in observed.phases.spans(phase):
+        # The nodes keep working until the final reads, so a short grace period must not shorten a wait.
+        is_last = phase != FAULTS and end_ns == observed.phases.end_ns
+        spans.append((start_ns, END_OF_TIME if is_last else end_ns))
+    longest_ns = 0
     for interval in intervals:
-        parts = [interval.within(*span) for span in overlapping_spans(spans, (interval.start_ns, interval.end_ns))]
-        longest_parts.append(max(parts, key=lambda part: part.seconds, default=Interval(0, 0)))
-    return longest_parts
+        for start_ns, end_ns in clip_span(interval.span, spans):
+            longest_ns = max(longest_ns, end_ns - start_ns)
+    return longest_ns / NS_PER_S
 
 
 def counts_by_phase(
     observed: Observed, times_ns: list[int], samples: int, *, is_lower_bound: bool = False
 ) -> list[MeasuredValue]:
-    """Return how many of the times fall into each phase. Unlike a share, the count for `all` covers the whole run.
+    """Return how many of the times fall into each phase. The count for `all` covers the whole run.
 
     `samples` is the number of chances that the event had, such as all writes when we count the lost ones. If there was
     no chance, a count of 0 would mean nothing, and the result is empty.
@@ -201,11 +207,14 @@ def counts_by_phase(
 
 
 def shares_by_phase(observed: Observed, observations: list[ShareSample], side: str = "") -> list[MeasuredValue]:
-    """Return the share of hits for each phase that has observations. `side` only labels the values."""
+    """Return the share of hits for each phase that has observations. `side` only labels the values.
+
+    The hits are anomalies, so `all` covers every phase from time 0 on, also what follows the repair.
+    """
     totals = Counter[str]()
     hits = Counter[str]()
     for time_ns, is_hit in observations:
-        for phase in observed.phases_at(time_ns):
+        for phase in observed.phases_of_anomaly(time_ns):
             totals[phase] += 1
             if is_hit:
                 hits[phase] += 1

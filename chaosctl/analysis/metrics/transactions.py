@@ -38,7 +38,6 @@ from chaosctl.analysis.metrics.metric import (
     Direction,
     Interval,
     Observed,
-    clip_to_phase,
     counts_by_phase,
     longest_duration,
 )
@@ -86,8 +85,8 @@ class InDoubtTime:
 
         values = [longest_duration(observed, all_doubts, total=_total_seconds(all_doubts))]
         for phase in (BEFORE, FAULTS, AFTER):
-            if parts := clip_to_phase(phase, all_doubts, observed):
-                values.append(longest_duration(observed, parts, phase=phase))
+            if observed.phases.spans(phase):
+                values.append(longest_duration(observed, all_doubts, phase=phase))
         for node, doubts in sorted(by_node.items()):
             values.append(longest_duration(observed, doubts, node=node, total=_total_seconds(doubts)))
         return values
@@ -190,8 +189,7 @@ def doubts_by_node(observed: Observed) -> dict[str, list[Interval]]:
     """Return the times in which each participant was in doubt."""
     doubts: defaultdict[str, list[Interval]] = defaultdict(list)
     for branch in branches_of(observed.recording):
-        if branch.doubt is not None:
-            prepare, outcome = branch.doubt
+        for prepare, outcome in branch.doubts():
             doubts[branch.node].append(observed.interval(prepare.time, outcome.time if outcome else None))
     return doubts
 

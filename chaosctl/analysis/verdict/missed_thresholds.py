@@ -151,7 +151,7 @@ def _stale(threshold: ThresholdResult, selection: Slice, recording: Recording) -
     calls = []
     for call, is_stale in checked_reads(recording):
         is_on_side = selection.side in ("", observed.phases.side_at(call.node, call.invoked.time))
-        if is_stale and is_on_side and selection.phase in observed.phases_at(call.invoked.time):
+        if is_stale and is_on_side and selection.phase in observed.phases_of_anomaly(call.invoked.time):
             calls.append(call)
     claim = f"{len(calls)} of {count_text(threshold.samples, 'read')} missed an acknowledged write"
     return _Missed(calls, claim)

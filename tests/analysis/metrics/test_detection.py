@@ -44,21 +44,9 @@ def test_crash_of_a_suspected_node_is_detected_immediately():
     assert run.value("detect-time") == 0
 
 
-@pytest.mark.parametrize(
-    ("events", "seconds", "is_lower_bound"),
-    [
-        pytest.param([(2000, "n2", "killed")], 8.0, True, id="never suspected"),
-        pytest.param(
-            [(2000, "n2", "killed"), (2500, "n1", "suspected"), (2600, "n1", "trusted"), (3000, "n1", "suspected")],
-            1.0,
-            False,
-            id="the first suspicion is withdrawn",
-        ),
-    ],
-)
-def test_detection_time_runs_to_the_last_suspicion(events, seconds, is_lower_bound):
-    detection = monitored_run(*events).metric("detect-time")
-    assert (detection.value, detection.is_lower_bound) == (pytest.approx(seconds), is_lower_bound)
+def test_a_node_that_stays_down_unsuspected_gives_a_lower_bound():
+    detection = monitored_run((2000, "n2", "killed")).metric("detect-time")
+    assert (detection.value, detection.is_lower_bound) == (8, True)
 
 
 def test_unnoticed_crash_is_no_sample():

@@ -7,41 +7,6 @@ the run, the time is a lower bound. n1 leads from the start. Times are in ms, an
 import pytest
 
 from tests.analysis.metrics.leaders import CRASH_MS, SECOND_LEADER, Election, with_crash, with_leaders
-from tests.analysis.metrics.run_builder import END_MS, GRACE_MS
-
-
-def test_takeover_lasts_from_the_leaders_crash_to_the_next_leader():
-    run = with_crash(with_leaders(SECOND_LEADER))
-    assert run.value("takeover-time") == pytest.approx(0.7)
-
-
-def test_a_crash_of_a_follower_is_no_takeover():
-    run = with_crash(with_leaders(SECOND_LEADER), node="n3")
-    assert run.metric("takeover-time") is None
-
-
-def test_unfinished_takeover_is_a_lower_bound():
-    metric = with_crash(with_leaders()).metric("takeover-time")
-    assert (metric.value, metric.is_lower_bound) == (pytest.approx((END_MS - CRASH_MS) / 1000), True)
-
-
-def test_unfinished_takeover_may_outlast_a_longer_one_that_finished():
-    run = with_crash(with_leaders(Election(6000, "n2", term=2)), at_ms=1000, node="n1", until_ms=1500)
-    metric = with_crash(run, at_ms=END_MS - GRACE_MS - 100, node="n2", until_ms=END_MS).metric("takeover-time")
-    assert (metric.value, metric.is_lower_bound) == (pytest.approx(5), True)
-
-
-def test_no_takeover_if_the_leader_outlasts_its_pause():
-    assert with_leaders().fault(1000, 1050, "pause", targets=["n1"]).metric("takeover-time") is None
-
-
-def test_longest_takeover_counts_and_all_are_listed():
-    run = with_leaders(Election(1200, "n2", term=2), Election(5900, "n3", term=3))
-    run = with_crash(run, at_ms=1000, node="n1", until_ms=1500)
-    run = with_crash(run, at_ms=5000, node="n2", until_ms=6000)
-    metric = run.metric("takeover-time")
-    assert (metric.value, metric.samples) == (pytest.approx(0.9), 2)
-    assert [entry["seconds"] for entry in metric.extra["each"]] == [pytest.approx(0.2), pytest.approx(0.9)]
 
 
 @pytest.mark.parametrize(
@@ -63,24 +28,6 @@ def test_partition_starts_a_takeover_only_if_the_leader_loses_its_majority(fault
     assert (run.metric("takeover-time") is not None) == is_takeover
 
 
-def test_detection_lasts_to_the_first_election_begun_after_the_fault():
-    run = (
-        with_leaders(SECOND_LEADER)
-        .event(CRASH_MS - 100, "n3", "became_candidate")
-        .event(CRASH_MS + 400, "n2", "became_candidate")
-    )
-    assert with_crash(run).value("detect-time") == pytest.approx(0.4)
-
-
-def test_only_suspecting_the_leader_counts_as_detection():
-    run = (
-        with_leaders(SECOND_LEADER)
-        .event(CRASH_MS + 200, "n2", "suspected", of="n3")
-        .event(CRASH_MS + 300, "n3", "suspected", of="n1")
-    )
-    assert with_crash(run).value("detect-time") == pytest.approx(0.3)
-
-
 def test_a_node_restarted_may_lead_again():
     run = with_crash(with_leaders()).event(CRASH_MS + 1000, "n1", "became_leader", incarnation=1, term=5)
     assert run.value("takeover-time") == 1.0
@@ -96,9 +43,40 @@ def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
     assert run.metric("takeover-time") is run.metric("detect-time") is None
 
 
-@pytest.mark.parametrize(("earlier_fault", "seconds"), [("delay", 0.3), ("pause", 0.5)])
-def test_takeover_starts_at_the_fault_that_stopped_the_leader(earlier_fault, seconds):
-    """A pause already silences the leader. Under a delay it goes on, until it crashes."""
-    run = with_leaders(Election(1500, "n2", term=2)).fault(1000, 3000, earlier_fault, targets=["n1"])
-    run = with_crash(run, at_ms=1200)
-    assert run.value("takeover-time") == pytest.approx(seconds)
+@pytest.mark.parametrize(
+    ("elected_ms", "under_delay", "seconds"), [(3000, False, 2), (3001, False, None), (3001, True, 2.501)]
+)
+def test_a_fault_explains_an_election_for_one_timeout_after_its_end(elected_ms, under_delay, seconds):
+    run = with_leaders(Election(elected_ms, "n2", term=2))
+    if under_delay:
+        run.fault(500, 5000, "delay", targets=["n1"])
+    assert run.fault(1000, 2000, "pause", targets=["n1"]).value("takeover-time") == seconds
+
+
+def test_a_fault_that_has_ended_explains_no_election_after_the_next_fault():
+    run = with_leaders(Election(2500, "n2", term=2)).fault(1000, 2000, "pause", targets=["n1"])
+    assert run.fault(2100, 3000, "loss").metric("takeover-time") is None
+
+
+def test_a_fault_that_the_leader_survives_can_be_detected():
+    run = with_leaders().fault(1000, 2000, "pause", targets=["n1"]).event(1400, "n2", "suspected", of="n1")
+    assert (run.value("detect-time"), run.value("takeover-time")) == (0.4, None)
+
+
+def test_a_node_can_detect_a_crash_once_its_partition_has_healed():
+    run = with_leaders(SECOND_LEADER).fault(500, CRASH_MS + 200, "partition", groups=[["n1", "n3"], ["n2"]])
+    run.event(CRASH_MS + 100, "n2", "became_candidate").event(CRASH_MS + 200, "n2", "became_candidate")
+    assert with_crash(run).value("detect-time") == 0.2
+
+
+def test_nodes_that_report_no_reaction_have_no_detection_time():
+    assert with_crash(with_leaders()).metric("detect-time") is None
+    promoted = with_leaders(SECOND_LEADER).event(5000, "n3", "became_candidate")
+    assert with_crash(promoted).metric("detect-time") is None
+
+
+@pytest.mark.parametrize(("elected_ms", "expected"), [(5300, (0.3, False)), (7000, (1, True))])
+def test_only_awaited_takeovers_count_if_there_are_any(elected_ms, expected):
+    run = with_crash(with_leaders(Election(4000, "n2", term=2), Election(elected_ms, "n3", term=3)))
+    measured = run.fault(5000, 6000, "pause", targets=["n2"], keys={"until": "takeover"}).metric("takeover-time")
+    assert (measured.value, measured.is_lower_bound) == expected

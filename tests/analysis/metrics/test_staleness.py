@@ -34,10 +34,6 @@ class Store(RunBuilder):
 @pytest.mark.parametrize(
     ("store", "stale_share"),
     [
-        pytest.param(Store().write(0, 1).read(20, 1), 0, id="the newest value"),
-        pytest.param(Store().write(0, 1).read(20, None), 1, id="the initial value"),
-        pytest.param(Store().write(0, 1).read(5, None), 0, id="before the acknowledgement"),
-        pytest.param(Store().write(0, 1).write(20, 2).read(40, 1), 1, id="an overwritten value"),
         pytest.param(Store().write(0, 1, took_ms=30).write(20, 2, took_ms=30).read(60, 1), 0, id="concurrent writes"),
         pytest.param(
             Store().write(0, 1, outcome="info:net-timeout").write(20, 2).read(40, 1),

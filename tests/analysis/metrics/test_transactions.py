@@ -1,4 +1,4 @@
-"""Metrics of transactions: convergence time, fractured and dirty reads, redeliveries, time in doubt, and aborts.
+"""Metrics of transactions: fractured and dirty reads, redeliveries, and aborts.
 
 The transfer g commits in steps, and `g/back` compensates it. An audit reads balances. It is fractured if it sees only
 a part of g, and also dirty if that part is compensated later. Times are in ms.
@@ -6,34 +6,18 @@ a part of g, and also dirty if that part is compensated later. Times are in ms.
 
 import pytest
 
-from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, RunBuilder
+from tests.analysis.metrics.run_builder import RunBuilder
 
 TWO_STEPS = [(1000, "n1", "g"), (1400, "n2", "g")]
 COMPENSATED = [(1000, "n1", "g"), (1400, "n1", "g/back")]
 
 
-def run_with_commits(commits: list[tuple[int, str, str]], participants: tuple[str, ...] = ()) -> RunBuilder:
+def run_with_commits(commits: list[tuple[int, str, str]]) -> RunBuilder:
     """Return a run with these commits, each given as (time in ms, node, transaction ID)."""
     run = RunBuilder()
-    if participants:
-        run.event(900, "n3", "began", gid="g", participants=list(participants))
     for at_ms, node, gid in commits:
         run.event(at_ms, node, "committed", gid=gid)
     return run
-
-
-@pytest.mark.parametrize(
-    ("commits", "participants", "seconds"),
-    [
-        (TWO_STEPS, (), 0.4),
-        (COMPENSATED, (), 0.4),
-        ([*TWO_STEPS, (1800, "n3", "g/damage")], (), 0.4),  # Injected damage is not part of the transfer.
-        (TWO_STEPS[:1], (), 0),  # On one node: never half done.
-        (TWO_STEPS[:1], ("n1", "n2"), 9.0),  # To the end of the run.
-    ],
-)
-def test_a_transfer_is_half_done_from_its_first_commit_to_its_last(commits, participants, seconds):
-    assert run_with_commits(commits, participants).value("convergence-time") == seconds
 
 
 @pytest.mark.parametrize(
@@ -65,42 +49,7 @@ def test_message_metrics_need_messages(name):
     assert run_with_commits(TWO_STEPS).value(name) is None
 
 
-def test_repair_time_runs_from_the_damage_to_its_repair():
-    run = RunBuilder().event(1000, "n2", "damaged", gid="g", kind="missing")
-    run.event(1500, "n1", "repaired", gid="g", kind="missing")
-    assert run.value("convergence-time") == 0.5
-    run.event(2000, "n2", "damaged", gid="h", kind="amount")
-    assert run.value("convergence-time") == 8.0
-
-
-# Time in doubt, and aborts.
-
-
-def participant_run(*events):
-    """Return a run of transactions. Events are (time in ms, node, name, transaction ID)."""
-    run = RunBuilder()
-    for at_ms, node, event, gid in events:
-        run.event(at_ms, node, event, role="resource-manager", gid=gid, effects={})
-    return run
-
-
-def test_a_participant_is_in_doubt_from_prepared_to_its_end():
-    run = participant_run((10, "n1", "prepared", "a"), (20, "n2", "prepared", "a"), (40, "n1", "committed", "a"))
-    run.event(520, "n2", "committed", gid="a").event(600, "n2", "committed", gid="a")
-    metric = run.metric("in-doubt-time")
-    assert (metric.value, metric.samples, metric.extra) == (0.5, 2, {"total": 0.53})
-
-
-def test_unresolved_doubt_lasts_at_least_to_the_end():
-    metric = participant_run((END_MS - 9000, "n1", "prepared", "a")).metric("in-doubt-time")
-    assert (metric.value, metric.is_lower_bound) == (9.0, True)
-
-
-@pytest.mark.parametrize(("prepared_ms", "is_lower_bound"), [(END_MS - GRACE_MS - 10, True), (END_MS - 10, False)])
-def test_unresolved_doubt_may_outlast_a_longer_one_unless_it_has_just_begun(prepared_ms, is_lower_bound):
-    run = participant_run((0, "n1", "prepared", "a"), (5000, "n1", "committed", "a"))
-    metric = run.event(prepared_ms, "n1", "prepared", gid="b", effects={}).metric("in-doubt-time")
-    assert (metric.value, metric.is_lower_bound) == (5.0, is_lower_bound)
+# Aborts.
 
 
 def test_abort_rate_counts_each_transaction_once():

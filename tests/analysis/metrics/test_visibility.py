@@ -201,15 +201,6 @@ def test_an_append_missing_before_a_later_one_is_lost():
     assert measure(run_of_steps("txn-list-append", *steps), "lost-writes") == 1
 
 
-def test_convergence_after_a_fault_counts_from_its_end():
-    run = run_of_steps("g-set", ("add", 1, 1), *[("read", None, [])] * 5, ("read!", None, [1])).fault(
-        0, 450, "partition"
-    )
-    assert measure(run, "convergence-time") == 0.49
-    assert measure(run, "convergence-time", phase="faults") == 0.44
-    assert measure(run, "convergence-time", phase="after") == 0.05
-
-
 @pytest.mark.parametrize(
     ("workload", "f", "values"), [("g-counter", "add", [1, 1, 1]), ("key-value", "write", [[0, 1], [0, 2], [0, 3]])]
 )
@@ -220,10 +211,16 @@ def test_a_lag_that_later_writes_can_hide_is_a_lower_bound(workload, f, values):
         *successful_steps(f"{f}@n2", own_value),
         *successful_steps(f, last_value),
         *successful_steps("read@n2", own_value),  # At 300 ms. n2 has lacked the first write for 290 ms.
+        *successful_steps("read@n2", 3 if workload == "g-counter" else last_value),
     ]
     run = run_of_steps(workload, *steps).fault(0, 250, "partition")
     assert measure(run, "convergence-time") == at_least(0.19 if workload == "g-counter" else 0.09)
     assert measure(run, "convergence-time", phase="after") == 0.05
+
+
+def test_a_missed_write_whose_node_is_not_read_again_may_never_have_arrived():
+    run = run_of_steps("g-set", ("add", 1, 1), ("read@n2", None, []), ("read!", None, [1]))
+    assert measure(run, "convergence-time") == at_least(0.09)
 
 
 def test_a_low_final_sum_proves_only_the_lag_of_the_newest_increment():
@@ -231,22 +228,10 @@ def test_a_low_final_sum_proves_only_the_lag_of_the_newest_increment():
     assert measure(run, "convergence-time") == at_least(0.09)  # From 210 ms to 300 ms.
 
 
-def test_a_longer_lag_does_not_hide_a_write_that_never_arrives():
-    steps = [("add", 1, 1), *[("read", None, [])] * 4, ("add", 2, 2), ("read!", None, [1])]
-    assert measure(
-        run_of_steps("g-set", *steps).fault(0, 50, "partition"), "convergence-time", phase="after"
-    ) == at_least(0.35)
-
-
 @pytest.mark.thorough
 def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
     run = simulate("eventual/set-partition")
     assert run.metric("availability", f="remove") == 1
-
-
-def test_a_write_that_never_arrives_has_no_upper_bound():
-    run = run_of_steps("g-set", ("add", 1, 1), ("read", None, []), ("read!", None, []))
-    assert measure(run, "convergence-time") == at_least(0.19)
 
 
 @pytest.mark.conformance
