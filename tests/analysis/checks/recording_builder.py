@@ -165,6 +165,14 @@ class RecordingBuilder:
         self._operations.append(Operation(index=0, time=round(end_ms * MS), type=row_type, **answer))
         return self
 
+    def calls(
+        self, count: int, outcome: str = "ok", *, from_ms: float = 600, took_ms: float = 1, f: str = "write", **row
+    ) -> "RecordingBuilder":
+        """Add `count` equal operations, one per millisecond, for tests in which their number matters."""
+        for number in range(count):
+            self.call(f, from_ms + number, from_ms + number + took_ms, outcome, **row)
+        return self
+
     def then(self, f: str, outcome: str = "ok", *, is_answered: bool = True, **row) -> "RecordingBuilder":
         """Add an operation after all others, for tests in which only the order matters."""
         begin_ms = max((earlier.time / MS + STEP_MS for earlier in self._operations), default=0)

@@ -20,3 +20,9 @@ def assert_documented_and_unknown_without_data(name):
     assert result.checks[name].result == Verdict.UNKNOWN
     assert "does not fit" not in result.checks[name].why
     assert checks.describe_check(name)
+
+
+def assert_says(reasons: list[str], phrase: str | None) -> None:
+    """Assert that there is exactly one reason, which contains the phrase. For None, there must be no reason."""
+    assert len(reasons) == (0 if phrase is None else 1), reasons
+    assert all(phrase in reason for reason in reasons), reasons

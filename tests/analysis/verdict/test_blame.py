@@ -2,7 +2,10 @@
 
 import pytest
 
+from chaosctl.analysis.verdict.blame import blamed_fault, first_exit_ns, with_blamed_fault
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, overdue, untested, violated
+from tests.analysis.checks.recording_builder import MS
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 
 FAULTS = {"partition": 1000, "crash": 3000, "pause": 5000}
@@ -91,3 +94,74 @@ def test_the_fault_before_a_refused_release_is_blamed():
     run.call(3700, 5, "fail:precondition-failed", f="release", value={"owner": "b"})
     run.recording.operations[-1].refused = True
     assert judge_check("mutual-exclusion", end_steps(run).recording).why.endswith("The damage appeared after crash.")
+
+
+def seen_at(*times_ms):
+    return [Evidence("seen", time_ns=time_ms * MS) for time_ms in times_ms]
+
+
+def blamed_name(result, run):
+    fault = blamed_fault(with_blamed_fault(result, run.recording), run.recording)
+    return fault.row.name if fault else None
+
+
+@pytest.mark.parametrize(
+    ("result", "culprit"),
+    [
+        (violated("Wrong.", *seen_at(1200, 3000)), "crash"),
+        (violated("Wrong.", *seen_at(2999), Evidence("untimed")), "partition"),
+        (violated("Wrong.", *seen_at(1200, END_MS)), None),  # A final read follows all faults.
+        (violated("Wrong.", Evidence("untimed")), None),
+        (violated("Wrong."), None),
+        (untested("Unclear.", *seen_at(3000)), None),
+        (overdue("Late.", *seen_at(3000), since_ns=0, waits_for=[]), None),
+        (CheckResult(Verdict.FAIL, "Stuck.", seen_at(3000), rank=Rank.PROGRESS), None),
+    ],
+)
+def test_only_a_violation_in_a_real_program_is_dated_by_its_last_evidence(result, culprit):
+    assert blamed_name(result, end_steps(RunBuilder(subject_kind="service"))) == culprit
+    assert blamed_name(result, end_steps(RunBuilder(subject_kind="pattern"))) is None
+
+
+def test_damage_before_all_faults_says_so_if_there_are_any():
+    early = violated("Wrong.", *seen_at(999))
+    run = end_steps(RunBuilder(subject_kind="service"))
+    assert with_blamed_fault(early, run.recording).why == "Wrong. The damage appeared before any fault."
+    assert with_blamed_fault(early, RunBuilder(subject_kind="service").recording) == early
+    assert with_blamed_fault(violated("Wrong.", *seen_at(END_MS)), run.recording).why == "Wrong."
+
+
+@pytest.mark.parametrize(
+    ("action_ms", "step_ends_ms", "is_blamed"),
+    [(0, [3000], True), (0, [], False), (0, [2000], False), (1000, [500, 1500], False), (2600, [3000], False)],
+)
+def test_an_action_shares_the_blame_only_with_a_later_fault_of_its_step(action_ms, step_ends_ms, is_blamed):
+    run = RunBuilder(subject_kind="service")
+    run.fault(action_ms, action_ms + 100, "operator", keys={"command": "compact"}, targets=["n1"]).fault(2000, 2200)
+    for end_ms in step_ends_ms:
+        run.event(end_ms, "", "step_ended", "runner", fault="any")
+    assert ("compact" in with_blamed_fault(violated("Wrong.", *seen_at(2500)), run.recording).why) == is_blamed
+
+
+@pytest.mark.parametrize(
+    ("vanished", "messages_ms", "culprit"),
+    [("a", [1100], "pause"), ("b", [1100], "partition"), ("b", [1100, 3100], None), ("b", [], None)],
+)
+def test_missing_effects_are_blamed_on_the_fault_that_erased_them_or_the_only_one_they_met(
+    vanished, messages_ms, culprit
+):
+    run = end_steps(RunBuilder(subject_kind="service", workload="application"))
+    run.call(1100, 5, f="buy", value="a").call(1200, 5, f="buy", value="b")
+    for at_ms in messages_ms:
+        run.message(at_ms, "n1", "n2", ids=("a",))
+    contract = {"effects": ["order"], "exactly_once": [], "outcomes": {"done": ["order"]}, "has_id_in_answer": False}
+    final = {"contracts": {"buy": contract}, "reading": {"effects": {"order": []}}, "ending": "idle"}
+    run.event(5800, "", "effects_vanished", "runner", ids=[vanished])
+    run.event(END_MS, "", "effects_read", "runner", final=final | {"since_ns": 0, "until_ns": 0})
+
+    assert blamed_name(violated("No order.", Evidence("a was acknowledged", operations=(1,))), run) == culprit
+
+
+def test_the_first_exit_is_the_first_that_no_fault_allows():
+    run = RunBuilder().event(10, "n1", "exited", "runner").event(20, "n2", "exited", "runner", expected=False)
+    assert first_exit_ns(run.recording) == 20 * MS

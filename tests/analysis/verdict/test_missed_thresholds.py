@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.cli.app import app
 from chaosctl.experiment.model import Threshold
-from tests.analysis.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 TIMEOUT = (1000, "info:net-timeout")
 SLOW_ERROR = (400, "fail:temporarily-unavailable")
@@ -106,6 +106,85 @@ def test_an_outage_and_a_recovery_name_only_their_own_operations():
 
 def test_no_operation_is_blamed_if_the_system_did_better_than_demanded():
     assert judge(run_with(25, TIMEOUT), "availability", max=0.5).evidence == []
+
+
+def sentences(run, metric, **keys):
+    return [evidence.text for evidence in judge(run, metric, **keys).evidence]
+
+
+@pytest.mark.parametrize(
+    ("ending", "description"),
+    [
+        (UNSENT, "never left the client (): clients of n1 were to ask n1"),
+        ((1200, "ok"), "got an answer after the timeout, in up to 1200 ms: clients of n1 asked n1"),
+        (QUICK_ERROR, 'failed with "connection-broken": clients of n1 asked n1'),
+    ],
+)
+def test_a_missed_operation_is_described_by_how_it_ended(ending, description):
+    run = RunBuilder().call(0, 20).call(1000, *ending)
+    expected = ["1 of 2 operations got no answer in time.", f"1 {description} at 1.000 s."]
+    assert sentences(run, "availability", min=1) == expected
+
+
+@pytest.mark.parametrize("is_closed_loop", [False, True])
+def test_only_operations_beyond_the_limit_are_slow_and_the_middle_one_is_cited(is_closed_loop):
+    run = RunBuilder(is_closed_loop=is_closed_loop).call(0, 20)
+    for number in range(1, 6):
+        run.call(100 * number, 20 + number)
+    summary, group = judge(run, "latency-max", max=20).evidence
+    assert summary.text.endswith("5 of 6 operations took longer than 20 ms.")
+    assert summary.text.startswith("Without a rate") == is_closed_loop
+    assert group.text.startswith("5 got an answer, in up to 25 ms")
+    assert [run.recording.operations[index].time for index in group.operations] == [300 * MS]
+
+
+@pytest.mark.parametrize(
+    ("keys", "counted"), [({"max": 2, "strict": True}, "2 of 3"), ({"max": 0, "phase": "faults"}, "1 of 1")]
+)
+def test_a_count_for_the_whole_run_includes_the_grace_period(keys, counted):
+    run = RunBuilder().fault(1000, 8000).call(0, 20).call(2000, *QUICK_ERROR).call(9000, *QUICK_ERROR)
+    assert sentences(run, "operations", type="info", **keys)[0].startswith(counted)
+
+
+@pytest.mark.parametrize(
+    ("routes", "at_ms", "description"),
+    [
+        (["11"], 998, "n1 asked n1 at"),
+        (["11"], 999, "n1 asked n1, which was paused, at"),
+        (["11"], 2000, "n1 asked n1 at"),
+        (["11", "22"], 1500, "n1, n2 asked their own nodes, which were paused, at"),
+        (["11", "23"], 1500, "n1, n2 asked n1, n3 at"),
+        (["11", "21", "31", "41", "51"], 500, "n1, n2, n3, n4, n5 asked n1 at"),
+        (["11", "21", "31", "41", "51", "61"], 500, "6 nodes asked n1 at"),
+    ],
+)
+def test_nodes_are_named_with_the_state_in_which_all_requests_found_them(routes, at_ms, description):
+    """A route is the number of the client's own node, and that of the node which got its request."""
+    run = RunBuilder(nodes=6).fault(1000, 2000, "pause", targets=["n1", "n2"])
+    for home, node in routes:
+        run.call(0, 1, node=f"n{home}").call(at_ms, *QUICK_ERROR, home=f"n{home}", node=f"n{node}")
+    assert f"clients of {description}" in sentences(run, "availability", min=1)[1]
+
+
+@pytest.mark.parametrize(("keys", "count"), [({}, 20), ({"fault": "short"}, 10)])
+def test_downtime_cites_the_longest_outage_of_its_selection(keys, count):
+    run = RunBuilder().fault(1000, 2000, name="short").fault(4000, 6000, name="long")
+    for at_ms in range(50, 8000, 100):
+        is_down = 1000 < at_ms < 2000 or 4000 < at_ms < 6000
+        run.call(at_ms, 1, "info:connection-broken" if is_down else "ok")
+    assert f"longest outage, {count} operations" in sentences(run, "downtime", max=0.1, **keys)[0]
+
+
+@pytest.mark.parametrize(("phase", "count"), [("all", 3), ("before", 1), ("faults", 2)])
+@pytest.mark.parametrize(("metric", "final_value"), [("stale-reads", 7), ("lost-writes", None)])
+def test_anomalies_are_cited_only_from_the_selected_phase(metric, final_value, phase, count):
+    run = RunBuilder(workload="key-value").fault(1000, 2000)
+    for key, at_ms in enumerate([500, 1200, 1500]):
+        run.call(at_ms, 5, f="write", value=[key, 7]).call(at_ms + 10, 5, value=[key, 7])
+        run.call(at_ms + 20, 5, value=[key, None])
+    for key in range(3):
+        run.call(11_000 + 10 * key, 5, value=[key, final_value], final=True)
+    assert sentences(run, metric, max=0, phase=phase)[1].startswith(f"{count} got an answer")
 
 
 LEADER_CRASH = """

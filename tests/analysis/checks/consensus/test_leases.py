@@ -10,6 +10,7 @@ marks an event that the runner recorded.
 import pytest
 
 from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.analysis.verdict.runner_events import machine_busy
 
 
 def with_writes(*writes: tuple[int, int]) -> RecordingBuilder:
@@ -85,3 +86,12 @@ def test_unanswered_writes_count():
 )
 def test_leases_do_not_overlap(events, verdict):
     assert RecordingBuilder(events).check("leases-disjoint").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("delay_at_ms", "verdict"), [(1000, "fail"), (4599, "fail"), (4600, "unknown"), (5310, "unknown"), (5311, "fail")]
+)
+def test_only_a_delay_during_a_lease_or_one_duration_before_it_explains_an_overlap(delay_at_ms, verdict):
+    """The leases overlap by 90 ms, which is exactly what a delay of 30 ms can explain."""
+    run = RecordingBuilder("@5000 n1 became_leader term=5 at_most=0.4; @5310 n2 became_leader term=6 at_most=0.4")
+    assert run.events(machine_busy((delay_at_ms, 30))).check("leases-disjoint").result == verdict

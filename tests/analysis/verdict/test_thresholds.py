@@ -1,0 +1,117 @@
+"""A threshold is decided only if all values that the run leaves possible give the same result."""
+
+from itertools import combinations_with_replacement
+
+import pytest
+
+from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.analysis.verdict.thresholds import judge_thresholds
+from chaosctl.experiment.model import Threshold
+from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.analysis.verdict.runner_events import machine_busy
+
+
+def judged(measured, *, metric="takeover-time", unit="s", run=None, **keys):
+    metrics = RunMetrics({metric: MeasuredMetric(unit=unit, values=[measured])})
+    recording = (run or RecordingBuilder()).recording()
+    [result] = judge_thresholds([Threshold(metric=metric, **keys)], metrics, recording)
+    return result
+
+
+def between(low, high, **extra):
+    return MeasuredValue((low + high) / 2, samples=1, extra={"bounds": [low, high], **extra})
+
+
+@pytest.mark.parametrize("is_lower_bound", [False, True])
+@pytest.mark.parametrize(
+    ("keys", "allowed"),
+    [
+        ({"max": 2}, {0, 1, 2}),
+        ({"max": 2, "strict": True}, {0, 1}),
+        ({"min": 2}, {2, 3, 4}),
+        ({"min": 2, "strict": True}, {3, 4}),
+        ({"min": 1, "max": 3}, {1, 2, 3}),
+    ],
+)
+def test_a_result_holds_for_every_value_within_the_bounds(keys, allowed, is_lower_bound):
+    for low, high in combinations_with_replacement(range(5), 2):
+        possible = set(range(low, 5 if is_lower_bound else high + 1))
+        result = judged(between(low, high, at_least=is_lower_bound), **keys)
+        assert (result.result == "pass") == (possible <= allowed), (low, high)
+        assert (result.result == "fail") == possible.isdisjoint(allowed), (low, high)
+        assert (result.bounds, result.is_lower_bound) == ([low, high], is_lower_bound)
+
+
+@pytest.mark.parametrize(
+    ("value", "unit", "keys", "why"),
+    [
+        (0.99999, "share", {"min": 1}, "99.99 % is below 100 %"),
+        (0.57, "share", {"max": 0.5}, "57 % is above 50 %"),
+        (12345.6, "s", {"max": 0.123456}, "12346 s is above 0.1235 s"),
+        (2, "s", {"max": 2, "strict": True}, "2 s equals the bound, which is strict"),
+        (None, "s", {"max": 2}, "The run has no value for this metric."),
+        (1, "s", {"max": 2, "phase": "faults", "f": "cas"}, "The run has no value for phase = faults, f = cas."),
+    ],
+)
+def test_a_reason_gives_the_value_without_rounding_a_ratio_up(value, unit, keys, why):
+    assert judged(MeasuredValue(value, samples=1), unit=unit, **keys).why == why
+
+
+@pytest.mark.parametrize(
+    ("extra", "maximum", "start"),
+    [
+        ({}, 1, ">= 2 s is above"),
+        ({}, 3, "At least 2 s: the run"),
+        ({"slow_errors": 1}, 3, "At least 2 s, but it may be more: 1 operation waited"),
+        ({"timed_out": 2}, 3, "At least 2 s, but it may be more: 2 operations timed out"),
+    ],
+)
+def test_a_lower_bound_is_marked_and_only_timeouts_call_for_a_longer_timeout(extra, maximum, start):
+    why = judged(between(2, 2, at_least=True, **extra), max=maximum).why
+    assert why.startswith(start)
+    assert ("raise `timeout`" in why) == ("timed_out" in extra)
+
+
+@pytest.mark.parametrize("selection", [{"region": "eu"}, {"fault": "split"}])
+def test_a_part_never_stands_for_the_whole_nor_the_whole_for_a_part(selection):
+    part, whole = MeasuredValue(1, samples=1, **selection), MeasuredValue(1, samples=1)
+    assert judged(part, metric="downtime", max=2, **selection).result == "pass"
+    assert judged(part, metric="downtime", max=2).result == "unknown"
+    assert judged(whole, metric="downtime", max=2, **selection).result == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("low", "keys", "is_closed_loop", "advice"),
+    [
+        (1, {"max": 2.5}, False, "rate = 16."),  # The bounds are 2 s apart, which is four times the margin.
+        (1, {"min": 1.5, "max": 9}, False, "rate = 16."),
+        (1, {"max": 2}, False, "rate = 80."),  # The margin is at least 5 % of the limit.
+        (1, {"max": 2.5}, True, "rate = 32."),  # Four requests in 5 % of the limit.
+        (0, {"max": 0}, False, "set `max`"),
+        (0, {"min": 0, "strict": True}, False, "set `min`"),
+    ],
+)
+def test_the_advised_rate_narrows_the_bounds_to_a_quarter_of_the_margin(low, keys, is_closed_loop, advice):
+    one_per_second = RecordingBuilder(is_closed_loop=is_closed_loop).calls(10)
+    result = judged(between(low, 3), run=one_per_second, **keys)
+    assert f"between {low} and 3 s" in result.why_without_advice
+    assert advice in result.why
+
+
+@pytest.mark.parametrize(
+    ("metric", "measured", "keys", "result", "is_suspected"),
+    [
+        ("stale-reads", MeasuredValue(0.02, 100), {"max": 0}, "fail", False),
+        ("stale-reads", MeasuredValue(0.02, 100), {"max": 0.01}, "unknown", True),
+        ("stale-reads", MeasuredValue(0.02, 100), {"max": 0.02}, "unknown", False),
+        ("stale-reads", MeasuredValue(0, 100), {"max": 0}, "pass", False),
+        ("lost-writes", MeasuredValue(1, 100), {"min": 1}, "pass", False),
+        ("lost-writes", MeasuredValue(0, 0), {"max": 0}, "unknown", False),
+        ("takeover-time", between(1, 3), {"max": 2}, "unknown", False),
+    ],
+)
+def test_a_busy_machine_explains_close_results_but_no_forbidden_anomaly(metric, measured, keys, result, is_suspected):
+    threshold = judged(measured, metric=metric, run=RecordingBuilder(machine_busy((1000, 250))), **keys)
+    assert (threshold.result, threshold.is_suspected) == (result, is_suspected)
+    assert (threshold.why == threshold.disturbance) == (result == "unknown")
+    assert threshold.why_without_advice == ""
