@@ -100,11 +100,12 @@ def _startup_end_ns(recording: Recording) -> int:
 
 
 def _window_before(recording: Recording, fault_ns: int) -> _SteadyWindow:
-    earliest_start_ns = min(_startup_end_ns(recording), fault_ns - 1)  # The window has at least 1 ns.
-    start_ns = max(fault_ns - STEADY_WINDOW_NS, earliest_start_ns)
+    start_ns = max(0, fault_ns - STEADY_WINDOW_NS)
+    startup_end_ns = _startup_end_ns(recording)
+    if startup_end_ns < fault_ns:  # Otherwise the system has never worked without a fault, and its failures count.
+        start_ns = max(start_ns, startup_end_ns)
 
-    invoked = [call for call in calls_of(recording) if call.invoked.time < fault_ns]
-    finished = [call for call in invoked if call.completed and call.ended_ns < fault_ns]
+    finished = [call for call in calls_of(recording) if call.completed and call.ended_ns < fault_ns]
     calls = [call for call in _without_healthy_refusals(finished) if call.ended_ns >= start_ns]
     return _SteadyWindow(start_ns, fault_ns, without_lock_conflicts(recording, calls))
 

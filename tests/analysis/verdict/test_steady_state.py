@@ -121,3 +121,8 @@ def test_a_backlog_explains_operations_that_hang():
 
 def test_a_service_must_also_work_before_the_window():
     assert_says(reasons(started(subject_kind="service").calls(9, ERROR, from_ms=100)), "only 1 of 10")
+
+
+@pytest.mark.parametrize(("success_ms", "reason"), [(1000 - NS, None), (1000, "Only 0 of 5"), (4500, "Add 5 s")])
+def test_failures_are_a_start_up_only_if_it_ends_before_the_fault(success_ms, reason):
+    assert_says(reasons(RecordingBuilder().calls(5, ERROR).calls(1, from_ms=success_ms - 1)), reason)
