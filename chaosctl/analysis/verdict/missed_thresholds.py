@@ -187,8 +187,8 @@ def _outcome_text(call: Call, demand: Demand) -> str:
     if call.has_timed_out:
         return "timed out"
     result = demand.result_of(call)
-    if result in ("fail", "info", "refused") and call.error:
-        return f'failed with "{call.error}"'
+    if result in ("fail", "info", "refused"):
+        return f'failed with "{call.error}"' if call.error else "failed"
     if result == "after-fault":
         return "got an answer only after the fault"
     if result == "late":

@@ -118,6 +118,7 @@ def sentences(run, metric, **keys):
         (UNSENT, "never left the client (): clients of n1 were to ask n1"),
         ((1200, "ok"), "got an answer after the timeout, in up to 1200 ms: clients of n1 asked n1"),
         (QUICK_ERROR, 'failed with "connection-broken": clients of n1 asked n1'),
+        ((1, "fail"), "failed: clients of n1 asked n1"),
     ],
 )
 def test_a_missed_operation_is_described_by_how_it_ended(ending, description):
