@@ -130,3 +130,7 @@ def test_one_piece_of_advice_gives_all_checks_enough_time():
     needed = time_needed_s(results)
     assert with_time_advice(results[0], needed).why.endswith('Set grace = "6s" and settle = "2s".')
     assert with_time_advice(violated("Wrong."), needed).why == "Wrong."
+
+
+def test_time_counts_from_the_fault_that_ends_last():
+    assert decided(RecordingBuilder().fault(1000, 9000).fault(2000, 3000)).more_time_s == {"grace": 3}

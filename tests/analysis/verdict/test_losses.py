@@ -79,6 +79,7 @@ def test_during_a_partition_only_all_nodes_together_prove_a_loss(story, proof_s)
         ("n1=7 A n1=8 B n1!6", [8]),
         ("n1=7 A n1=8 B C n1!6", [8]),
         ("n1=7 A B | n1:6 n1=8 C | n1!6", [7, 8]),
+        ("n1=7 A | n1=8 B | n1!6", [8]),
     ],
 )
 def test_the_main_losses_are_one_per_certain_cause_or_else_the_least_uncertain(story, values):
@@ -95,6 +96,8 @@ def test_the_main_losses_are_one_per_certain_cause_or_else_the_least_uncertain(s
         ("n1=7 A n2:6 B n1!6", (7, 2, "A")),  # A is only a candidate for the loss.
         ("n1=7 A n2:6 n1!6", None),
         ("n1=7 A B n1!6", None),
+        ("n1=7 n2:6 n1!7", (7, 1, "")),
+        ("n1=7 A n2:6 n1:7 B n2:6 n1!7", (7, 2, "A")),
         ("n1=7 A n1=8 B n2:6 n1!6", None),
     ],
 )

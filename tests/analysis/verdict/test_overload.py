@@ -183,3 +183,8 @@ def test_a_response_of_the_warm_up_tells_the_capacity():
     request, response, *_ = recording.operations
     request.waited, response.waited = 800 * MS, 300 * MS
     assert overload.rate_advice(recording) == "Set workload.rate = 0.8."
+
+
+def test_neither_errors_nor_other_kinds_of_operation_hide_a_queue():
+    run = with_latencies([10, 20, 30, 40, 50, 60]).calls(1, ERROR).calls(1, f="read")
+    assert_says(overloaded(run), 'The latency of "write" grew steadily')

@@ -84,7 +84,7 @@ def test_a_part_never_stands_for_the_whole_nor_the_whole_for_a_part(selection):
     ("low", "keys", "is_closed_loop", "advice"),
     [
         (1, {"max": 2.5}, False, "rate = 16."),  # The bounds are 2 s apart, which is four times the margin.
-        (1, {"min": 1.5, "max": 9}, False, "rate = 16."),
+        (1, {"min": 0.1, "max": 2.5}, False, "rate = 16."),
         (1, {"max": 2}, False, "rate = 80."),  # The margin is at least 5 % of the limit.
         (1, {"max": 2.5}, True, "rate = 32."),  # Four requests in 5 % of the limit.
         (0, {"max": 0}, False, "set `max`"),
@@ -115,3 +115,7 @@ def test_a_busy_machine_explains_close_results_but_no_forbidden_anomaly(metric, 
     assert (threshold.result, threshold.is_suspected) == (result, is_suspected)
     assert (threshold.why == threshold.disturbance) == (result == "unknown")
     assert threshold.why_without_advice == ""
+
+
+def test_even_a_delay_within_the_timeouts_can_explain_a_close_miss():
+    assert judged(between(2, 2), run=RecordingBuilder(machine_busy((1000, 5))), max=1.99).result == "unknown"

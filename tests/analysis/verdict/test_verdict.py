@@ -363,7 +363,7 @@ def test_an_ambiguous_threshold_is_not_blamed_on_the_machine():
     metrics = {"availability": msgspec.structs.replace(_metric(0.5), values=values)}
     expect = ExpectTable(thresholds=[Threshold(metric="availability", min=0.1)])
     [threshold] = verdict_of(_served_run(ONE_LEADER).events(BUSY), expect, metrics=metrics).thresholds
-    assert threshold.why.startswith("This selection has 2 values.")
+    assert threshold.why == "This selection has 2 values. Add phase, side, f or type."
 
 
 @pytest.mark.parametrize("check", [SAFETY, "leader-in-the-end"])
