@@ -136,7 +136,7 @@ def advice_for_more_operations(recording: Recording, f: str | None = None) -> st
 
 def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
     """Return what to change so that the failed ones among these calls succeed, or "" if none failed."""
-    failures = [call for call in calls if call.outcome != "ok" and not call.is_answered]
+    failures = [call for call in calls if not call.is_answered]
     if not failures:
         return ""
     info = recording.info
