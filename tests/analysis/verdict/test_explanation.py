@@ -30,6 +30,7 @@ def explained(verdict, check, gaps, *, remark=None, run=None):
         (Verdict.FAIL, violated("Wrong."), [IDLE], "safe: Wrong.", ""),
         (Verdict.FAIL, SUSPECTED, [IDLE], "downtime: 2 s.", ""),
         (Verdict.UNKNOWN, UNTESTED, [], "safe: No read. Read.", "safe: No read."),
+        (Verdict.UNKNOWN, untested("No read."), [], "safe: No read.", "safe: No read."),
         (Verdict.UNKNOWN, UNTESTED, [IDLE], "No load. Send.", "No load."),
     ],
 )

@@ -78,6 +78,7 @@ def test_a_latency_says_how_many_operations_timed_out_or_are_left_out():
         ("availability", {"min": 0.99, "phase": "faults"}),
         ("latency-p95", {"max": 200}),
         ("throughput", {"min": 1000}),
+        ("throughput", {"min": 1000, "max": 2000}),
         ("operations", {"type": "info", "max": 0}),
         ("operations", {"type": "ok", "min": 100}),
     ],
@@ -106,6 +107,10 @@ def test_an_outage_and_a_recovery_name_only_their_own_operations():
 
 def test_no_operation_is_blamed_if_the_system_did_better_than_demanded():
     assert judge(run_with(25, TIMEOUT), "availability", max=0.5).evidence == []
+
+
+def test_no_operation_is_blamed_if_all_succeeded():
+    assert judge(run_with(0, TIMEOUT), "throughput", min=1000).evidence == []
 
 
 def sentences(run, metric, **keys):
