@@ -7,6 +7,8 @@ from typing import Annotated
 
 import msgspec
 
+from chaosctl.support.units import END_OF_TIME
+
 
 class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     """What `Fault.choose_target` has resolved."""
@@ -29,5 +31,7 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The point that fired the trigger, such as "n1/voter.vote:pre", or ""."""
     is_upgrade: bool = False
     """Whether the fault is an operator's action that stops its targets, and starts them with another command."""
+    resume_ns: int = END_OF_TIME
+    """When the nodes of a pause with `head_start` resume, unless the fault is healed first."""
     fired_by: str | None = None
     """The node or client that fired the trigger, if any."""

@@ -11,11 +11,10 @@ from chaosctl.experiment.toml.dump import as_written
 from chaosctl.faults import FAULTS
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.hit import Hit
-from chaosctl.faults.node_faults import Pause
 from chaosctl.faults.wording import Names
 from chaosctl.node.file_points import HOLD_S
 from chaosctl.support.registry import load
-from chaosctl.support.units import END_OF_TIME, to_ns
+from chaosctl.support.units import to_ns
 
 FaultPhase = Literal["armed", "applied", "healed", "never"]
 """The state of a fault.
@@ -70,16 +69,6 @@ class FaultRow(Hit, kw_only=True):
         if self.point and self.fault.file_point:
             return self.time - to_ns(HOLD_S)
         return self.time
-
-    @property
-    def resume_ns(self) -> int:
-        """When the nodes of an applied pause with `head_start` resume, which is before the fault ends.
-
-        They resume earlier if the fault is healed first. For any other fault, this is END_OF_TIME.
-        """
-        if isinstance(self.fault, Pause) and self.fault.head_start:
-            return self.time + to_ns(self.fault.paused_s)
-        return END_OF_TIME
 
     @property
     def is_crash_start(self) -> bool:

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from chaosctl.node.messages import DisconnectDatabase, ImpairDisk, Message, OperatorCommand, SetClock
+from chaosctl.support.units import NS_PER_S
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 CRASH = {"kind": "crash", "target": "n1"}
@@ -106,6 +107,28 @@ def test_operator_command_goes_once_to_each_running_node() -> None:
     assert run.at(1).calls[1:] == [(1, "send", "n2", body), (1, "send", "n3", body)]
     assert run.history("operator") == [(1, "applied"), (1, "healed")]
     assert affected_counts(run) == {"operator": 2}
+
+
+@pytest.mark.parametrize("elected_s", [0, 1.5])
+@pytest.mark.parametrize("duration", ["3s", {"random": ["3s", "9s"]}])
+def test_head_start_counts_back_from_the_end_of_the_isolation(elected_s, duration):
+    run = FakeRun({"kind": "pause", "target": "leader", "duration": duration, "head_start": "1s"})
+    run.at(elected_s).emit("n1", "became_leader")
+    resume_ns = run.end().row("healed").time - NS_PER_S
+    assert run.calls == [(elected_s, "pause", "n1"), (resume_ns / NS_PER_S, "resume", "n1")]
+    assert run.row("applied").resume_ns == resume_ns
+
+
+def test_pause_never_starts_if_only_its_head_start_is_left():
+    run = FakeRun({"kind": "pause", "target": "leader", "duration": "3s", "head_start": "1s"})
+    run.at(2).emit("n1", "became_leader")
+    assert run.end().history() == [(WORKLOAD_END_S, "never")]
+
+
+def test_head_start_separates_the_targets_only_from_the_other_nodes():
+    run = FakeRun({"kind": "pause", "target": ["n1", "n2"], "duration": "3s", "head_start": "1s"}).at(2.5)
+    links = [("n1", "n3"), ("n3", "n2"), ("n1", "n2"), ("n3", "n4"), ("c3", "n1"), ("n1", "c3")]
+    assert [link for link in links if run.send(*link).dropped] == links[:2]
 
 
 # Clocks.
