@@ -91,7 +91,7 @@ class Partition(Fault):
 
     kind: Literal["partition"] = "partition"
     groups: list[list[EntryField]] | None = Field(None, min_length=1)
-    """The sides of the partition, each as a list of nodes. `rest` stands for the nodes that no earlier group has."""
+    """The sides of the partition, each as a list of nodes. `rest` stands for the nodes that no other group has."""
     shape: Literal["one-way", "link", "isolate", "bridge", "ring", "star", "chain"] | None = None
     """A ready-made layout, in place of `groups`."""
     source: TargetField | None = Field(None, alias="from")

@@ -106,15 +106,13 @@ class NodeStore:
 
     def set_fault(self, disk: ImpairDisk) -> None:
         """Start or end a disk fault."""
-        if disk.heal:
-            self._fault_delay_s = 0.0
+        self._fault_delay_s = disk.slow
+        if disk.fsync_error:
+            self._fault_errno = errno.EIO
+        elif disk.full:
+            self._fault_errno = errno.ENOSPC
+        else:
             self._fault_errno = None
-        if disk.slow is not None:
-            self._fault_delay_s = disk.slow
-        if disk.fsync_error is not None:
-            self._fault_errno = errno.EIO if disk.fsync_error else None
-        if disk.full is not None:
-            self._fault_errno = errno.ENOSPC if disk.full else None
 
     async def commit_forever(self, crash: Callable[[str], Awaitable[None]]) -> None:
         """Commit on request. After an error the state of the disk is unknown, so the node must `crash`."""

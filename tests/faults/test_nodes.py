@@ -193,7 +193,7 @@ def test_pause_does_not_survive_an_exit() -> None:
 )
 def test_disk_fault_is_applied_and_reverted(keys: dict[str, str], body: dict[str, Any]) -> None:
     run = FakeRun({"kind": "disk", "target": "n3", "duration": "1s", **keys}).end()
-    assert control_messages(run) == [ImpairDisk(**body), ImpairDisk(heal=True)]
+    assert control_messages(run) == [ImpairDisk(**body), ImpairDisk()]
 
 
 def test_node_that_exited_restarts_when_the_disk_fault_ends() -> None:
@@ -220,7 +220,7 @@ def test_disk_fault_reaches_a_paused_node_when_it_resumes() -> None:
 
 def test_disk_fault_within_a_pause_has_no_effect() -> None:
     run = FakeRun(PAUSE_OF_N3, {**SYNC_ERROR_OF_N3, "duration": "1s"}).end()
-    assert control_messages(run) == [ImpairDisk(heal=True)]
+    assert control_messages(run) == [ImpairDisk()]
     assert affected_counts(run) == {"frozen": 1, "failing": 0}
 
 
@@ -238,16 +238,37 @@ def test_node_is_notified_when_a_disconnect_starts_and_ends() -> None:
     assert control_messages(run) == [DisconnectDatabase(), DisconnectDatabase(heal=True)]
 
 
-@pytest.mark.parametrize("syncs", [False, True])
-def test_a_slow_disk_affects_a_real_program_only_if_it_syncs(syncs):
-    slow = {"kind": "disk", "mode": "slow", "target": "n1"}
-    run = FakeRun(
-        {**slow, "sync": "9s", "at": "1s", "duration": "3s", "name": "long"},
-        {**slow, "sync": "1s", "at": "2s", "duration": "1s", "name": "short"},
-    )
-    run.control.has_adapters = True
-    if syncs:
-        run.control.call_at(2_500_000_000, lambda: run.schedule.saw_disk_effect("n1"))
-    run.end()
-    assert {row.name: row.touched for row in run.rows if row.phase == "healed"} == {"long": 0, "short": syncs}
-    assert control_messages(run) == [ImpairDisk(slow=9), ImpairDisk(slow=1), ImpairDisk(slow=9), ImpairDisk(heal=True)]
+DISK_FAULTS = [
+    {"kind": "disk", "target": "n1", "name": "full", "mode": "full", "duration": "4s"},
+    {"kind": "disk", "target": "n1", "name": "error", "mode": "fsync-error", "duration": "2s"},
+    {"kind": "disk", "target": "n1", "name": "slow", "mode": "slow", "sync": "9s", "duration": "5s"},
+    {"kind": "disk", "target": "n1", "name": "slower", "mode": "slow", "sync": "1s", "duration": "3s"},
+]
+
+
+def test_delays_of_a_disk_add_up_beside_its_latest_error_also_after_a_restart():
+    run = FakeRun(*DISK_FAULTS)
+    run.at(1).control.start("n1")
+    assert {seconds: message for seconds, *_, message in run.end().calls} == {
+        0: ImpairDisk(slow=10, fsync_error=True),
+        1: ImpairDisk(slow=10, fsync_error=True),
+        2: ImpairDisk(slow=10, full=True),
+        3: ImpairDisk(slow=9, full=True),
+        4: ImpairDisk(slow=9),
+        5: ImpairDisk(),
+    }
+
+
+@pytest.mark.parametrize(("is_error", "causes"), [(True, {"error"}), (False, {"slow", "slower"})])
+def test_disk_fault_affects_a_real_program_only_if_it_has_hit_a_call(is_error, causes):
+    run = FakeRun(*DISK_FAULTS, has_adapters=True)
+    run.schedule.saw_disk_effect("n1", is_error=is_error)
+    assert {name for name, count in affected_counts(run.end()).items() if count} == causes
+
+
+@pytest.mark.parametrize(("duration", "count"), [("1s", 0), ("3s", 1)])
+@pytest.mark.parametrize("stop", [CRASH, PAUSE])
+def test_all_impairments_that_outlast_a_stop_affect_the_node(stop, duration, count):
+    clock = {"kind": "clock", "target": "n1", "offset": "1s", "duration": duration}
+    counts = affected_counts(FakeRun(stop | {"duration": "2s"}, clock, clock).end())
+    assert (counts["clock"], counts["clock-2"]) == (count, count)

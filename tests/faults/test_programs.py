@@ -3,12 +3,10 @@
 import pytest
 
 from chaosctl.node.file_points import HOLD_S
-from chaosctl.node.messages import ImpairDisk
 from chaosctl.support.units import NS_PER_S, to_ns
 from tests.faults.fake_run import FakeAdministrator, FakeRun
 
 CRASH = {"kind": "crash", "target": "n1"}
-DISK = {"kind": "disk", "target": "n1", "mode": "slow"}
 CLOCK = {"kind": "clock", "target": "n1"}
 UNLINK = "unlink log:pre"
 
@@ -29,21 +27,6 @@ def test_file_is_damaged_before_the_restart_even_if_the_program_has_exited(how):
 def test_power_cut_after_an_exit_affects_only_a_real_page_cache(has_adapters, touched):
     run = FakeRun(CRASH | {"disk": "lose-unsynced"}, down={"n1"}, has_adapters=has_adapters)
     assert run.end().row("healed").touched == touched
-
-
-def test_delayed_sync_counts_for_the_latest_disk_fault():
-    run = FakeRun(DISK | {"sync": "1s"}, DISK | {"sync": "2s"}, has_adapters=True)
-    run.schedule.saw_disk_effect("n1")
-    run.end()
-    assert [run.row("healed", name).touched for name in ("disk", "disk-2")] == [0, 1]
-
-
-@pytest.mark.parametrize(("has_adapters", "between"), [(True, []), (False, [ImpairDisk(heal=True)])])
-def test_earlier_disk_fault_returns_without_releasing_the_syncs_of_a_program(has_adapters, between):
-    faults = [DISK | {"sync": "1s"}, DISK | {"sync": "2s"}, DISK | {"sync": "3s", "duration": "1s"}]
-    run = FakeRun(*faults, has_adapters=has_adapters).end()
-    assert [message for seconds, *_, message in run.calls if seconds == 1] == [*between, ImpairDisk(slow=2)]
-    assert run.calls[-1][-1] == ImpairDisk(heal=True)
 
 
 def test_wall_clock_is_stepped_even_while_the_program_is_down():

@@ -171,7 +171,7 @@ async def test_failed_sync_ends_the_node_and_never_returns(node, nursery, fault)
 
 async def test_healed_disk_syncs_again_at_its_old_speed(node):
     node.deliver("runner", type="disk", slow=3.0, full=True)
-    node.deliver("runner", type="disk", heal=True)
+    node.deliver("runner", type="disk")
     node.probe.store.put("a", 1)
     start_time = trio.current_time()
     await node.probe.store.sync()
