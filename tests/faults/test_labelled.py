@@ -191,7 +191,12 @@ def test_mail_is_rejected_temporarily_if_the_status_invites_a_retry(status, code
 
 @pytest.mark.parametrize(
     ("label", "wanted", "fits"),
-    [("GET /a", "GET /a", True), ("GET /ab", "GET /a", False), ("GET /a", "GET /*", True), ("GET /a/b", "GET /*", False)],
+    [
+        ("GET /a", "GET /a", True),
+        ("GET /ab", "GET /a", False),
+        ("GET /a", "GET /*", True),
+        ("GET /a/b", "GET /*", False),
+    ],
 )
 def test_star_in_a_label_stands_for_one_word(label, wanted, fits):
     assert has_label(label, wanted) == fits

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from chaosctl.node.messages import WatchList
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 POINT = "voter.vote:pre"
@@ -183,3 +184,59 @@ def test_final_restart_ignores_armed_points(simulate: Any) -> None:
     """
     crashes = [row for row in simulate(text).finished.recording.events if (row.node, row.event) == ("n1", "killed")]
     assert len(crashes) == 1
+
+
+def test_only_the_nodes_that_a_trigger_may_count_wait_and_only_while_it_watches() -> None:
+    fault = {"kind": "loss", "at": "1s", "when": {"message": "vote", "from": "n1"}}
+    run = FakeRun(fault | {"until": {"event": "voted", "node": "voter"}}, nodes=2)
+    nothing = {"n1": WatchList(), "n2": WatchList()}
+    assert run.control.watches == nothing
+    assert run.at(1).control.watches == nothing | {"n1": WatchList(messages=["vote"])}
+    run.send("n1", "n2", "vote")
+    assert run.control.watches == dict.fromkeys(nothing, WatchList(events=["voted"]))
+    run.emit("n2", "voted")
+    assert run.control.watches == nothing
+
+
+@pytest.mark.parametrize(("point", "watched"), [("voter.vote:pre", ["voter.vote:pre"]), ("*", [])])
+def test_process_watches_in_advance_unless_it_would_wait_at_every_point(point: str, watched: list[str]) -> None:
+    fault = {"kind": "loss", "at": "1s", "when": {"point": point}, "until": {"event": "voted"}}
+    run = FakeRun(fault, {"kind": "loss", "at": "1s"}, is_real_time=True)
+    assert run.control.watches["n1"] == WatchList(points=watched, events=["voted"])
+    assert run.end().control.watches["n1"] == WatchList()
+
+
+def test_pass_is_recorded_before_its_fault_and_only_if_it_starts_one() -> None:
+    run = FakeRun({"kind": "pause", "when": {"point": "*", "nth": 2}, "count": 2, "duration": "1s"})
+    histories = []
+    for _ in range(3):
+        stall_s = run.schedule.saw_point("n1", "voter.vote:pre", record=lambda: histories.append(run.history()))
+        assert stall_s == 0
+    assert histories == [[(0, "armed")]]
+    run.at(2).schedule.saw_point("n1", "voter.vote:pre")
+    assert [row.occurrence for row in run.rows] == [0, 0, 0, 1]
+
+
+def test_task_stalls_for_the_longest_of_its_stalls() -> None:
+    run = FakeRun(*({"kind": "stall", "when": {"point": "*"}, "duration": length} for length in ("1s", "3s")))
+    assert run.schedule.saw_point("n1", "voter.send.vote:pre", "n2") == 3
+    row = run.end().row("healed", "stall")
+    assert (row.targets, row.touched) == (["n1"], 1)
+
+
+def test_fault_that_has_waited_for_its_target_has_missed_its_point() -> None:
+    run = FakeRun({"kind": "pause", "target": "leader", "when": {"point": "*"}, "count": 2})
+    for _ in range(2):
+        run.schedule.saw_point("n1", "voter.vote:pre")
+    run.emit("n2", "became_leader")
+    assert run.row("applied").point == ""
+
+
+@pytest.mark.parametrize(("target", "size"), [("random", 1), ("majority", 3)])
+@pytest.mark.parametrize("node", ["n1", "n2", "n5"])
+def test_random_target_includes_the_node_at_the_point(target: str, size: int, node: str) -> None:
+    run = FakeRun({"kind": "pause", "target": target, "when": {"point": "*"}})
+    run.schedule.saw_point(node, "voter.vote:pre")
+    [targets] = hits(run)
+    assert node in targets
+    assert len(targets) == size

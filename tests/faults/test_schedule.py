@@ -275,3 +275,34 @@ def test_rows_round_trip_through_json() -> None:
 def test_end_is_ours_unless_the_file_has_it_even_if_timers_are_late(end: dict[str, str], *, is_cut_short: bool) -> None:
     run = FakeRun({**PAUSE, "at": "500ms", "duration": "100ms"}, {**PAUSE, "at": "1s", **end}, late_s=0.01).end()
     assert [row.is_cut_short for row in run.rows if row.phase == "healed"] == [False, is_cut_short]
+
+
+def test_repetition_that_is_due_as_the_workload_ends_does_not_start() -> None:
+    assert start_times(FakeRun({"kind": "loss", "every": "10s", "duration": "1s"}).end()) == [0, 10]
+
+
+def test_fault_that_has_waited_for_a_leader_is_cut_short_if_its_own_length_is_not_over() -> None:
+    run = FakeRun({"kind": "crash", "target": "leader", "restart_after": "5s"})
+    run.at(16).emit("n1", "became_leader")
+    assert run.end().row("healed").is_cut_short
+
+
+def test_fault_follows_one_whose_last_repetition_found_no_target() -> None:
+    first = {"kind": "pause", "name": "first", "target": "leader", "every": "2s", "duration": "3s", "count": 2}
+    run = FakeRun(first, {"kind": "loss", "after": "first"}, leaders_newest_first=["n1"])
+    run.control.leaders_newest_first.clear()
+    assert start_times(run.end(), "loss") == [5]
+
+
+def test_triggered_fault_starts_its_successor_only_once() -> None:
+    first = {"kind": "pause", "name": "first", "when": {"event": "voted"}, "duration": "1s", "count": 2}
+    run = FakeRun(first, {"kind": "loss", "after": "first", "at": "5s"})
+    for seconds in (0, 2):
+        run.at(seconds).emit("n1", "voted")
+    assert len(start_times(run.end(), "loss")) == 1
+
+
+def test_client_that_fires_a_trigger_is_no_target() -> None:
+    run = FakeRun({"kind": "crash", "when": {"message": "write"}})
+    run.send("c1", "n1", "write")
+    assert "did not come from a node" in run.end().row("never").why

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from itertools import count
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,7 +17,7 @@ from chaosctl.experiment.latency import ConstantSampler
 from chaosctl.experiment.model import Constant, LinkRule, NetworkTable
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.network.link import MessageInTransit
-from chaosctl.faults.network.network import Network
+from chaosctl.faults.network.network import Network, PacketNetwork
 
 MS = 1_000_000
 ROLES = {"acceptor": ("n2", "n3")}
@@ -259,3 +260,145 @@ def test_on_spent_is_called_once(damage) -> None:
     network.route(make_message(), 0)
     network.route(make_message(), 0)
     assert calls == ["spent"]
+
+
+def test_message_is_dropped_only_if_it_would_wait_longer_than_the_queue_allows() -> None:
+    network = make_network()
+    network.add_effect(Effect(match_all, bandwidth=100, max_queue_s=1))  # A message takes 1 s.
+    assert [network.route(make_message(), 5 * MS).deliver_at for _ in range(3)] == [(1006 * MS,), (2006 * MS,), ()]
+
+
+def test_rule_can_duplicate_the_messages_of_one_link() -> None:
+    network = make_network({"from": "n1", "duplicate": 1.0})
+    assert [len(network.route(make_message(source), 0).deliver_at) for source in ("n1", "n3")] == [2, 1]
+
+
+@pytest.mark.parametrize(("damage", "copies"), [("loss", 0), ("duplicate", 2)])
+def test_effect_follows_its_probability_and_counts_what_it_hit(damage: str, copies: int) -> None:
+    network = make_network()
+    effect = Effect(match_all, **{damage: 0.2})
+    network.add_effect(effect)
+    hit_count = sum(len(network.route(make_message(), 0).deliver_at) == copies for _ in range(200))
+    assert 20 < hit_count == effect.affected_count < 60
+
+
+def test_client_takes_the_links_of_its_home_region() -> None:
+    network = make_network({"from": "eu", "loss": 1.0}, regions={"eu": ["n1"], "us": ["n2", "n3"]})
+    network.locate_clients_with({"c1": "n1", "c2": "n2"}.get)
+    assert [network.route(make_message(client), 0).dropped for client in ("c1", "c2")] == ["loss", None]
+
+
+def test_only_effects_that_rewrite_bodies_are_handed_to_the_caller() -> None:
+    network = make_network()
+    rewriting = Effect(match_all, change=dict)
+    network.add_effect(rewriting)
+    network.add_effect(Effect(match_all))
+    assert network.route(make_message(), 0).body_changes == (rewriting,)
+
+
+def test_message_comes_before_a_simultaneous_timer_half_of_the_time() -> None:
+    network = make_network()
+    at_start = [network.rank(make_message(f"c{number}"), 0) for number in range(400)]
+    on_one_link = [network.rank(make_message(), time_ns) for time_ns in range(400)]
+    for ranks in (at_start, on_one_link):
+        assert 160 < sum(rank < 0 for rank in ranks) < 240
+
+
+# Ordered links.
+
+
+def is_vote(_source: str, _dest: str, message_type: str) -> bool:
+    return message_type == "vote"
+
+
+@pytest.mark.parametrize(("ordered", "expected_ms"), [(True, 10), (False, 1)])
+def test_slow_message_blocks_only_its_own_ordered_link(*, ordered: bool, expected_ms: int) -> None:
+    network = make_network(ordered=ordered)
+    network.add_effect(Effect(is_vote, delay=ConstantSampler(0.009)))
+    assert delay_ms(network, "n1", "n2", "vote") == 10
+    assert delay_ms(network, "n1", "n2") == expected_ms
+    assert delay_ms(network, "n1", "n3") == 1
+
+
+def test_ordered_link_waits_for_the_later_copy_but_not_for_a_lost_message() -> None:
+    network = make_network(ordered=True, latency=constant_latency("0ms"))
+    network.add_effect(Effect(is_vote, delay=ConstantSampler(0.009)))
+    network.add_effect(Effect(is_vote, duplicate=1))
+    network.add_effect(Effect(is_vote, loss=1, limit=1))
+    for expected_ms in (0, 9):
+        network.route(make_message(message_type="vote"), 5 * MS)
+        assert delay_ms(network) == expected_ms
+
+
+def test_ordered_link_holds_later_messages_and_releases_all_through_timers() -> None:
+    network = make_network(ordered=True, latency=constant_latency("0ms"))
+    hold, other = Effect(is_vote, held=True), Effect(is_vote)
+    network.add_effect(hold)
+    network.add_effect(other)
+    first, second = make_message(message_type="vote"), make_message()
+    assert network.route(first, 0).held
+    network.remove_effect(other, 0)
+    assert network.route(second, 0).held
+    assert network.route(make_message(dest="n3"), 0).deliver_at == (0,)
+    released = [(message, delivery.deliver_at) for message, delivery in network.remove_effect(hold, MS)]
+    assert released == [(first, (MS + 1,)), (second, (MS + 1,))]
+
+
+# What the TCP proxy and the packet switch ask.
+
+
+def test_link_is_clear_without_latency_faults_and_power_cuts() -> None:
+    network = make_network({"from": "n4", "latency": constant_latency("1ms")}, latency=constant_latency("0ms"))
+    assert network.is_clear("n1", "n9")
+    network.add_effect(Effect(match_link("n1", "n9")))
+    network.add_effect(Effect(is_vote))
+    network.cut_power("n3")
+    assert [source for source in ("n1", "n2", "n3", "n4") if network.is_clear(source, "n9")] == ["n2"]
+
+
+def test_narrowest_bandwidth_of_a_link_decides() -> None:
+    network = make_network()
+    assert network.busy_until_ns("n1", "n2") == 0
+    for bandwidth in (1000, 100, None):
+        network.add_effect(Effect(match_link("n1", "n2"), bandwidth=bandwidth))
+    network.route(make_message(), 0)
+    assert (network.bandwidth("n1", "n2"), network.busy_until_ns("n1", "n2")) == (100, 1000 * MS)
+    assert (network.bandwidth("n2", "n1"), network.busy_until_ns("n2", "n1")) == (None, 0)
+
+
+def test_link_is_cut_only_if_all_its_messages_are() -> None:
+    network = make_network()
+    network.add_effect(Effect(lambda source, *_: source == "n1", cut=True))
+    network.add_effect(Effect(is_vote, cut=True))
+    assert network.cut_links(["n1", "n2", "n3"]) == {("n1", "n2"), ("n1", "n3")}
+
+
+@pytest.mark.parametrize(
+    ("damage", "hits_nodes", "hits_clients"),
+    [({"loss": 1}, True, False), ({"loss": 1}, False, True), ({"cut": True}, True, True)],
+)
+def test_loss_of_packets_spares_the_requests_of_clients(damage, hits_nodes, hits_clients) -> None:
+    packets = Mock(PacketNetwork)
+    packets.add_effect.return_value = hits_nodes
+    packets.remove_effect.return_value = 7
+    network = make_network()
+    network.delegate_to(packets)
+    effect = Effect(match_all, **damage)
+    network.add_effect(effect)
+    assert bool(network.route(make_message("c1"), 0).dropped) == hits_clients
+    assert network.remove_effect(effect, 0) == []
+    assert effect.affected_count == 7 + hits_clients
+
+
+def test_beside_packets_only_a_rule_for_clients_loses_requests() -> None:
+    network = make_network({"to": "n2", "loss": 1.0}, {"from": "c2", "loss": 1.0}, loss=1.0)
+    network.delegate_to(Mock(PacketNetwork))
+    assert [network.route(make_message(client), 0).dropped for client in ("c1", "c2")] == [None, "loss"]
+
+
+def test_power_cut_is_counted_and_discards_unsent_packets() -> None:
+    network, packets = make_network(), Mock(PacketNetwork)
+    network.delegate_to(packets)
+    network.cut_power("n1")
+    assert network.power_cuts == {"n1": 1}
+    packets.cut_power.assert_called_once_with("n1")
