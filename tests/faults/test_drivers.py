@@ -23,11 +23,11 @@ def test_added_fault_counts_from_now_and_ends_by_its_timer_or_its_driver(options
 
 @pytest.mark.parametrize(("fault", "why"), [(AT_VOTE, "none matched"), (AT_LEADER, "no node was leader")])
 def test_abandoned_fault_never_starts_and_says_why(fault, why):
-    run = FakeRun({"kind": "crash", "target": "leader"})
+    run = FakeRun({"kind": "loss", "target": "leader"})
     run.schedule.stop_waiting(run.schedule.add(fault))
     run.send("n1", "n2", "vote")
     run.emit("n3", "became_leader")
-    assert run.calls == [(0, "crash", "n3")]
+    assert run.row("applied").name == "loss"
     assert why in run.end().row("never").why
 
 

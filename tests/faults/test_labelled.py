@@ -3,6 +3,7 @@
 Such a message passes the network twice: by its label in `send_labelled`, and as bytes of the type TCP_DATA in `send`.
 """
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -52,7 +53,7 @@ def test_fault_with_only_a_trigger_hits_that_one_message(fault, outcome, status)
 
 
 def test_random_delay_of_one_message_is_recorded_for_as_long_as_it_lasts():
-    run = application({"kind": "delay", "amount": {"random": ["1s", "2s"]}} | AT_COMMIT)
+    run = application({"kind": "delay", "amount": {"random": ["1s", "2s"]}} | AT_COMMIT, random=Random(2))
     assert run.send_labelled("n1", "n2").delay_ns == run.end().row("healed").time
 
 
@@ -111,6 +112,10 @@ def test_burst_resets_so_many_messages_of_requests_per_link_within_ten_seconds()
         assert run.send("n1", dest, TCP_DATA).dropped is None
         assert [run.send_labelled("n1", dest, ids={"a"}) for _ in range(3)] == [RESET, RESET, UNTOUCHED]
     assert run.end().history() == [(0, "applied"), (10, "healed")]
+
+
+def test_burst_does_not_outlast_its_duration():
+    assert application({"kind": "reset", "burst": 2, "duration": "3s"}).end().history()[-1] == (3, "healed")
 
 
 def test_burst_at_a_trigger_resets_the_messages_that_are_alike():
@@ -173,6 +178,12 @@ def test_label_that_never_came_gets_the_nearest_one_that_did(keys, is_suggested)
     run = application({"kind": "reset"} | keys)
     run.send_labelled("n1", "n2")
     assert ('nearest labels were "COMMIT"' in run.end().rows[-1].why) == is_suggested
+
+
+def test_loss_names_a_request_of_clients_and_gets_no_hint_about_labels():
+    run = application({"kind": "loss", "message": "write"})
+    run.send_labelled("n1", "n2")
+    assert run.end().row("healed").why == ""
 
 
 def test_memory_for_labels_is_bounded():

@@ -134,6 +134,23 @@ def test_random_delay_is_drawn_for_each_message() -> None:
     assert all(10 * NS_PER_MS + LATENCY_NS <= time <= 20 * NS_PER_MS + LATENCY_NS for time in times)
 
 
+def test_delay_is_drawn_from_its_distribution() -> None:
+    run = FakeRun({"kind": "delay", "latency": {"distribution": "uniform", "min": "10ms", "max": "20ms"}})
+    delays_ms = [(run.send("n1", "n2").deliver_at[0] - LATENCY_NS) / NS_PER_MS for _ in range(20)]
+    assert 10 <= min(delays_ms) < max(delays_ms) <= 20
+
+
+def test_message_names_the_occurrence_that_hit_it() -> None:
+    run = FakeRun({"kind": "loss", "from": "n1"}, {"kind": "loss", "from": "n2"})
+    assert [run.send(source, "n3").faults for source in ("n1", "n2")] == [(0,), (1,)]
+
+
+def test_match_on_a_single_link_ends_with_its_message() -> None:
+    run = FakeRun({"kind": "loss", "match": {"from": "c1", "to": "n1", "nth": 1}})
+    run.at(1).send("c1", "n1")
+    assert run.end().history() == [(0, "applied"), (1, "healed")]
+
+
 def test_duplicate_arrives_twice() -> None:
     assert FakeRun({"kind": "duplicate"}).send("n1", "n2").deliver_at == (LATENCY_NS, LATENCY_NS)
 

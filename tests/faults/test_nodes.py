@@ -88,6 +88,11 @@ def test_crash_cancels_a_pause() -> None:
     assert affected_counts(run) == {"pause": 1, "crash": 1}
 
 
+def test_end_of_a_pause_does_not_resume_a_crashed_node() -> None:
+    run = FakeRun(PAUSE | {"duration": "2s"}, CRASH | {"at": "1s"}).at(3)
+    assert actions(run) == ["0 pause n1", "1 crash n1"]
+
+
 def test_pausing_a_crashed_node_has_no_effect() -> None:
     run = FakeRun(CRASH, {**PAUSE, "at": "1s", "duration": "1s"}).end()
     assert actions(run) == ["0 crash n1", f"{WORKLOAD_END_S} restart n1"]

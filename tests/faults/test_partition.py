@@ -153,6 +153,10 @@ def test_ring_gives_each_node_a_different_majority(total: int) -> None:
 # Partitions over time.
 
 
+def test_node_in_a_ring_reaches_equally_far_to_both_sides() -> None:
+    assert senders_reaching("a", list("abcdefghi"), ring_cuts("abcdefghi")) == set("hiabc")
+
+
 def test_overlapping_partitions_heal_independently() -> None:
     one = partition(name="one", groups=[["n1"], ["rest"]], duration="2s")
     run = FakeRun(one, partition(name="two", groups=[["n2"], ["rest"]], at="1s", duration="2s"))

@@ -217,6 +217,12 @@ def test_pass_is_recorded_before_its_fault_and_only_if_it_starts_one() -> None:
     assert [row.occurrence for row in run.rows] == [0, 0, 0, 1]
 
 
+def test_node_stops_waiting_once_its_trigger_is_used_up() -> None:
+    run = FakeRun({"kind": "loss", "when": {"event": "voted"}})
+    run.emit("n1", "voted")
+    assert run.control.watches["n1"] == WatchList()
+
+
 def test_task_stalls_for_the_longest_of_its_stalls() -> None:
     run = FakeRun(*({"kind": "stall", "when": {"point": "*"}, "duration": length} for length in ("1s", "3s")))
     assert run.schedule.saw_point("n1", "voter.send.vote:pre", "n2") == 3

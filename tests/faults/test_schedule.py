@@ -174,7 +174,7 @@ def test_unfired_trigger_is_reported_with_its_count() -> None:
 
 def test_unfired_trigger_with_a_count_per_link_reports_the_highest() -> None:
     run = FakeRun({**PAUSE, "when": {**THIRD_ACCEPT, "to": "all"}})
-    for dest in ("n2", "n2", "n3", "n3"):
+    for dest in ("n2", "n2", "n3", "n3", "n4"):
         run.send("n1", dest)
     assert run.end().row("never").why.endswith("but only 2 matched")
 
@@ -300,6 +300,13 @@ def test_triggered_fault_starts_its_successor_only_once() -> None:
     for seconds in (0, 2):
         run.at(seconds).emit("n1", "voted")
     assert len(start_times(run.end(), "loss")) == 1
+
+
+def test_fault_that_has_waited_for_a_leader_hits_only_the_first() -> None:
+    run = FakeRun({"kind": "pause", "target": "leader"})
+    for node in ("n1", "n2"):
+        run.emit(node, "became_leader")
+    assert run.calls == [(0, "pause", "n1")]
 
 
 def test_client_that_fires_a_trigger_is_no_target() -> None:

@@ -38,6 +38,27 @@ def test_role_that_is_called_follower_needs_no_leader():
     assert run.row("applied").targets == ["n2", "n3"]
 
 
+def test_nodes_have_no_sides_if_only_clients_are_isolated():
+    assert FakeRun({"kind": "partition", "shape": "isolate", "target": "asia"}, **REGIONS).row("applied").groups == []
+
+
+@pytest.mark.parametrize(("nodes", "phase"), [(1, "never"), (2, "applied")])
+def test_ends_may_overlap_if_that_leaves_a_link(nodes, phase):
+    assert FakeRun({"kind": "loss", "from": "random", "to": "all"}, nodes=nodes).end().rows[0].phase == phase
+
+
+@pytest.mark.parametrize(("source", "dropped"), [("standby", "n1>n3"), ("clients", "c1>n3")])
+def test_match_follows_a_failover(source, dropped):
+    run = FakeRun({"kind": "loss", "match": {"from": source}}, failover_group=("n1", "n2"))
+    run.emit("n2", "became_leader")
+    assert dropped_links(run, "n1>n3 n2>n3 c1>n3") == dropped
+
+
+def test_rest_chooses_after_a_random_entry():
+    run = FakeRun({"kind": "partition", "groups": [["rest"], [{"random": "all"}]]})
+    assert [len(group) for group in run.row("applied").groups] == [4, 1]
+
+
 def test_each_takes_the_nodes_in_turn():
     run = FakeRun({"kind": "pause", "target": "each", "every": "2s", "duration": "1s", "count": 4}, nodes=3).end()
     assert [node for _, action, node in run.calls if action == "pause"] == ["n1", "n2", "n3", "n1"]
