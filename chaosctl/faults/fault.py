@@ -6,6 +6,7 @@ or `LinkFault`, which already resolve the target.
 """
 
 from collections.abc import Collection, Iterator
+from math import inf
 from typing import ClassVar, Literal, Self
 
 from chaosctl.experiment.fault_table import Contradiction, FaultTable, Match, When
@@ -58,6 +59,10 @@ class Fault(FaultTable):
     def ends_at(self) -> When | None:
         """Return the trigger that ends the fault, if it has one."""
         return None
+
+    def added_latency_s(self) -> float:
+        """Return how long a message or a sync typically waits. It is infinite unless the fault only slows them down."""
+        return inf
 
     def awaited_messages(self) -> set[str]:
         """Return the types of the messages that start or end the fault."""

@@ -348,6 +348,14 @@ class Delay(LinkFault):
     def holds_messages(self) -> bool:
         return self.amount is None and self.latency is None
 
+    def added_latency_s(self) -> float:
+        match self.amount or self.latency:
+            case Range(low, high) | Uniform(min=low, max=high):
+                return (low + high) / 2
+            case Constant(mean=typical) | Exponential(mean=typical) | Lognormal(median=typical):
+                return typical
+        return super().added_latency_s()
+
     def impose(self, effect: Effect) -> None:
         if self.amount is not None:
             effect.delay = self.amount.draw
@@ -436,6 +444,9 @@ class Reorder(LinkFault):
     def impose(self, effect: Effect) -> None:
         effect.reorder = self.probability
         effect.delay = Range(self.window / 2, self.window).draw
+
+    def added_latency_s(self) -> float:
+        return self.window
 
     def share(self) -> float:
         return self.probability

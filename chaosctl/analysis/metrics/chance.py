@@ -15,6 +15,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Sequence
 from itertools import chain
+from math import log
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
@@ -31,10 +32,10 @@ STRAY_CHANCE = 0.05
 MIN_MISSED = 3
 """The length of the shortest streak whose probability in a healthy system is below `MIN_CHANCE`."""
 
-NEARBY_GAPS = (5, 20)
+NEARBY_GAPS = (10, 100)
 """How many gaps on each side of a streak we look at, to estimate how well the system served at that time.
 
-Both numbers are tried. The smaller number suits a system that was degraded only briefly.
+Both numbers are tried. The smaller one suits a system that was degraded briefly, and the larger one rare errors.
 """
 
 MIN_STREAKS = 3
@@ -59,11 +60,11 @@ class Streak(NamedTuple):
         return weights
 
 
-def chance_of(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: Demand) -> float:
-    """Return the probability that a streak is chance and not this `outage`, judging by the `gaps` around it."""
+def may_be_chance(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: Demand) -> bool:
+    """Return whether a streak may be chance and not this `outage`, judging by the `gaps` around it."""
     weights = streak.weight_by_home()
-    chance_if_healthy = STRAY_CHANCE ** weights.total()
-    chances = [chance_if_healthy]
+    if weights.total() < MIN_MISSED:
+        return True
     for reach in NEARBY_GAPS:
         comparable = _comparable_gaps(gaps.near(outage.at_most, reach), streak.calls[0], outage, demand)
         if len(comparable) < MIN_STREAKS:
@@ -78,8 +79,27 @@ def chance_of(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: Demand
         chance = share**weight_at_degraded * STRAY_CHANCE**weight_at_healthy
         if not weight_at_healthy:
             chance *= len(gaps.with_misses)  # Each streak of the run could have grown that long.
-        chances.append(chance)
-    return max(chances)
+        if chance >= MIN_CHANCE:
+            return True
+    return False
+
+
+def are_too_many_for_chance(failure_count: int, count: int, usual_share: float) -> bool:
+    """Return whether so many of `count` operations would hardly fail by chance. More than the usual share must have.
+
+    This is the Chernoff bound on the tail of the binomial distribution.
+    """
+    success_count = count - failure_count
+
+    def log_likelihood(share: float) -> float:
+        return failure_count * log(share) + success_count * log(1 - share)
+
+    return log_likelihood(usual_share) - log_likelihood(failure_count / count) < log(MIN_CHANCE)
+
+
+def is_as_bad_as(call: Call, wait_ns: int) -> bool:
+    """Return whether an operation failed, or took more than half as long as a wait."""
+    return not call.is_answered or 2 * call.elapsed_ns > wait_ns
 
 
 def _comparable_gaps(
@@ -99,8 +119,7 @@ def _comparable_gaps(
     fault_count = faults_before(example)
 
     def is_alike(call: Call) -> bool:
-        is_as_bad = not call.is_answered or 2 * call.elapsed_ns > wait_ns
-        return is_as_bad and faults_before(call) == fault_count
+        return is_as_bad_as(call, wait_ns) and faults_before(call) == fault_count
 
     return {number: gap for number, gap in by_number.items() if any(map(is_alike, gap.missed))}
 
@@ -108,6 +127,8 @@ def _comparable_gaps(
 def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> float:
     """Estimate the probability that an operation is missed, from streaks with `answer_count` answers between them."""
     missed_count = sum(map(len, streaks))
+    # A few errors that lie close together do not show a system in which most operations fail.
+    answer_count = max(answer_count, min(NEARBY_GAPS))
     count = missed_count + answer_count
     # There are two estimates: the share of missed operations, and the share of answers that a streak follows. They
     # agree if failures are independent. The second estimate is lower if the streaks are real outages.

@@ -29,10 +29,6 @@ class Gap(NamedTuple):
     ending_answer: Call | None
     """None for the last gap of a run."""
 
-    def is_ended_by(self, calls: Sequence[Call]) -> bool:
-        """Return whether one of these operations got the answer that ends the gap."""
-        return any(call is self.ending_answer for call in calls)
-
 
 class Gaps:
     """The gaps between the answers to `calls`, which must be sorted by their due time."""
@@ -41,7 +37,9 @@ class Gaps:
         self._demand = demand
         answers = sorted((call for call in calls if call.is_answered), key=attrgetter("ended_ns"))
         self._answers_ns = [call.ended_ns for call in answers]
-        start_ns = max(demand.startup.end_ns, calls[0].due_ns)
+        # If a fault came before the first operation, an outage may have begun with that fault.
+        earlier_faults_ns = [time_ns for time_ns in demand.fault_starts_ns if time_ns < calls[0].due_ns]
+        start_ns = max(demand.startup.end_ns, max(earlier_faults_ns, default=calls[0].due_ns))
         end_ns = min(demand.phases.end_ns, max(call.ended_ns for call in calls))
         self._spans = list(pairwise([start_ns, *self._answers_ns, end_ns]))
 
@@ -59,6 +57,14 @@ class Gaps:
 
     def spans_without_misses(self) -> list[Span]:
         return [span for number, span in enumerate(self._spans) if number not in self.with_misses]
+
+    def span_around(self, time_ns: int) -> Span:
+        """Return the gap in which a time lies."""
+        return self._spans[bisect_right(self._answers_ns, time_ns)]
+
+    def has_answer_within(self, span: Span) -> bool:
+        start_ns, end_ns = span
+        return bisect_right(self._answers_ns, start_ns) < bisect_left(self._answers_ns, end_ns)
 
     def near(self, span: Span, reach: int) -> dict[int, Gap]:
         """Return the part of `with_misses` that lies in a span, or up to `reach` answers before or after it."""
@@ -80,10 +86,4 @@ class Gaps:
         # In a slow system, an outage may be over before any answer is slow enough to count as affected. So an
         # operation has also waited if no client got an answer until twice its usual latency had passed.
         has_waited = expected_ns + self._demand.usual_latencies.latency_ns(call) < until_ns <= call.ended_ns
-        if not (has_waited or self._demand.is_affected(call)):
-            return False
-        # A brief wait long after a failure must not prolong the outage. So a slow answer is missed only if it took
-        # at least as long as the pause since the previous missed operation.
-        if number in self.with_misses:
-            return call.due_ns - self.with_misses[number].missed[-1].ended_ns <= call.elapsed_ns
-        return True
+        return has_waited or self._demand.is_affected(call)

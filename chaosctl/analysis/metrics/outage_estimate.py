@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.spans import Span, clip_span
-from chaosctl.support.units import NS_PER_MS, NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
 
 MIN_NOTABLE_NS = 50 * NS_PER_MS
 """Reports neither list nor count shorter outages, because most machines cause some of those."""
@@ -40,6 +40,8 @@ class OutageEstimate(NamedTuple):
     """The kind of operation that was missed, such as "write", if other kinds got answers meanwhile. Otherwise ""."""
     is_open: bool = False
     """Whether the outage lasted until the load ended."""
+    cause_ns: int = END_OF_TIME
+    """The last fault that began by this time is blamed for the outage. It is set only if something was missed."""
 
     @property
     def seconds(self) -> float:

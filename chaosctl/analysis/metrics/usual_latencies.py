@@ -27,16 +27,16 @@ class UsualLatencies:
 
     def __init__(self, calls_by_route: dict[Route, list[Call]], phases: Phases) -> None:
         self._ns_by_route: dict[tuple[str, str], int] = {}
-        self._slow_above_ns_by_f: dict[str, int] = {}
+        self._slowest_ns_by_f: dict[str, int] = {}
         for route, calls in calls_by_route.items():
             if usual_ns := _median_without_faults_ns(calls, phases):
                 self._ns_by_route[route] = usual_ns
-                limit_so_far_ns = self._slow_above_ns_by_f.get(route.f, 0)
-                self._slow_above_ns_by_f[route.f] = max(limit_so_far_ns, SLOW_FACTOR * usual_ns)
+                self._slowest_ns_by_f[route.f] = max(self._slowest_ns_by_f.get(route.f, 0), usual_ns)
 
     def latency_ns(self, call: Call) -> int:
-        """Return how long such an operation of these clients usually takes, or 0 if that is unknown."""
-        return self._ns_by_route.get((call.invoked.f, call.home), 0)
+        """Return how long such an operation of these clients usually takes, or else at the slowest node, or else 0."""
+        f = call.invoked.f
+        return self._ns_by_route.get((f, call.home)) or self._slowest_ns_by_f.get(f, 0)
 
     def expected_answer_ns(self, call: Call) -> int:
         """Return when a healthy system would have answered."""
@@ -45,12 +45,12 @@ class UsualLatencies:
 
     def may_be_slow(self, call: Call) -> bool:
         """Return whether an operation was slow. If the limit for its kind is unknown, any wait counts."""
-        return call.elapsed_ns > self._slow_above_ns_by_f.get(call.invoked.f, 0)
+        return call.elapsed_ns > SLOW_FACTOR * self._slowest_ns_by_f.get(call.invoked.f, 0)
 
     def was_surely_slow_at(self, call: Call, time_ns: int) -> bool:
         """Return whether an operation under way was already slow at a time. If the limit is unknown, no wait counts."""
-        limit_ns = self._slow_above_ns_by_f.get(call.invoked.f)
-        return limit_ns is not None and time_ns - call.due_ns > limit_ns
+        usual_ns = self._slowest_ns_by_f.get(call.invoked.f)
+        return usual_ns is not None and time_ns - call.due_ns > SLOW_FACTOR * usual_ns
 
 
 def _median_without_faults_ns(calls: list[Call], phases: Phases) -> int | None:

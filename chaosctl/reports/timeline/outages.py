@@ -95,5 +95,4 @@ def fault_behind_downtime(recording: Recording) -> FaultPeriod | None:
     outage = longest_outage(recording)
     if outage is None:
         return None
-    first_ns = demand_of(recording).attributed_time_ns(outage.missed[0])
-    return last_fault_before(max(outage.start_ns, first_ns), recording)
+    return last_fault_before(outage.cause_ns, recording)

@@ -1,0 +1,202 @@
+"""How much evidence proves an outage or a recovery: pairs of runs on either side of each rule. Times are in ms."""
+
+import pytest
+
+from chaosctl.analysis.metrics.degradation import degraded_periods
+from tests.analysis.metrics.known_outages import END_MS, Fault, Load, Measured, Outage, Request, command, record
+from tests.analysis.metrics.run_builder import MS
+
+SYMBOLS = {
+    ".": Request(0, 2),
+    "x": Request(0, 2).failed(),
+    "s": Request(0, 40),
+    "S": Request(0, 60),
+    "r": Request(0, 2, "read"),
+    "R": Request(0, 2, "read").failed(),
+    "o": Request(0, 2, node="n2"),
+    "O": Request(0, 2, node="n2").failed(),
+}
+"""A write that succeeds, fails or is slow; a read; a write at another node. A space stands for no request."""
+
+
+def drawn(picture, healthy="."):
+    """Return a request every 100 ms. The picture begins at 1 s, and `healthy` is repeated around it."""
+    symbols = ((healthy * 10)[:10] + picture + healthy * 60)[:60]
+    return [SYMBOLS[symbol]._replace(sent_ms=100 * number) for number, symbol in enumerate(symbols) if symbol != " "]
+
+
+def times_ms(run, metric="downtime", **selection):
+    """Return the lower bound, the estimate and the upper bound."""
+    value = Measured(metric, run).find(**selection)
+    return tuple(round(1000 * seconds) for seconds in (value.bounds[0], value.value, value.bounds[1]))
+
+
+@pytest.mark.parametrize(
+    ("picture", "healthy", "f", "expected_ms"),
+    [
+        pytest.param("xx", ".", "", (0, 0, 300), id="two-failures"),
+        pytest.param("xxx", ".", "", (198, 302, 400), id="three-failures"),
+        pytest.param("x.xxx", ".", "", (198, 302, 400), id="one-error-nearby"),
+        pytest.param("x.xxx.x", ".", "", (0, 0, 400), id="degraded"),
+        pytest.param("x.xxxxxxx.x", ".", "", (0, 0, 800), id="just-within-chance"),  # 3 * (5 / 15) ** 7 > 0.001
+        pytest.param("x.xxxxxxxx.x", ".", "", (698, 802, 900), id="too-long-for-chance"),
+        pytest.param(f"xxxxx.x.x.{'x' * 25}.x", ".", "", (2398, 2502, 2600), id="stutter"),
+        pytest.param(f"x{'.' * 20}xxx{'.' * 20}x", ".", "", (0, 0, 400), id="rare-errors"),
+        pytest.param(f"x{'.' * 20}xxxx{'.' * 20}x", ".", "", (298, 402, 500), id="too-long-for-rare-errors"),
+        pytest.param("s.xxx.s", ".", "", (198, 302, 400), id="slow-successes-nearby"),
+        pytest.param("O.xxx.O", "o.", "", (198, 302, 400), id="errors-at-another-node"),
+        pytest.param("S", ".", "", (0, 0, 158), id="one-slow-success"),
+        pytest.param(" " * 9, ".", "", (0, 0, 463), id="no-requests"),  # Four mean intervals: 4 * 5900 / 51
+        pytest.param(" " * 9, ".", "write", (0, 0, 1000), id="no-requests-of-the-selected-kind"),
+        pytest.param("xxx", ".r", "", (198, 302, 500), id="reads-do-not-bound-writes"),
+        pytest.param("xRx", ".r", "", (198, 302, 400), id="reads-that-failed-too-do"),
+        pytest.param("xRxRx", ".r", "read", (198, 502, 700), id="only-reads-prove-it-for-reads"),
+        pytest.param("xxxrx", "r.", "", (398, 602, 700), id="one-read-within"),
+        pytest.param("xRxrrxRx", ".r", "", (198, 302, 1000), id="reads-recover-in-between"),
+        pytest.param("xr", ".r", "", (0, 0, 400), id="one-failure-of-a-kind"),
+        pytest.param("rrSr", ".r", "", (0, 0, 458), id="one-wait-of-a-kind"),
+        pytest.param("rrsr", ".r", "", (0, 0, 138), id="one-brief-wait-of-a-kind"),
+    ],
+)
+def test_downtime_of_a_picture(picture, healthy, f, expected_ms):
+    assert times_ms(record(drawn(picture, healthy)), f=f) == expected_ms
+
+
+def test_an_outage_may_begin_before_the_first_request():
+    assert times_ms(record(drawn("xxx")[10:], [Fault(900, 1250)])) == (198, 302, 402)
+
+
+def test_each_phase_gets_its_part_of_an_outage():
+    run = record(drawn("x" * 10), [Fault(950, 1450)])
+    assert [times_ms(run, phase=phase)[1] for phase in ("before", "faults", "after", "all")] == [0, 450, 552, 1002]
+
+
+def test_a_request_that_waited_for_a_free_client_proves_nothing_until_it_is_sent():
+    run = record(drawn("xxx"))
+    [first] = [row for row in run.recording.operations if row.time == 1000 * MS]
+    first.waited = 50 * MS
+    assert times_ms(run) == (198, 352, 400)
+
+
+def test_errors_under_an_earlier_fault_do_not_explain_an_outage():
+    assert times_ms(record(drawn("x.x.xxx"), [Fault(950, 1250), Fault(1350, 1650)])) == (198, 302, 400)
+
+
+def test_a_request_that_a_fault_catches_in_flight_counts_from_that_fault():
+    assert times_ms(record(drawn("xxx"), [Fault(1001, 1250)])) == (198, 301, 400)
+    assert times_ms(record(drawn("xr", ".r"), [Fault(1001, 1250)])) == (0, 0, 200)
+
+
+@pytest.mark.parametrize(("at_ms", "verdict"), [(990, "unknown"), (1010, "pass")])
+def test_a_command_is_cleared_only_by_a_failure_before_it(at_ms, verdict):
+    run = record(drawn("x" * 10), [Fault(950, 3000), command(at_ms)])
+    assert Measured("downtime", run).verdict(fault="operator", max=0.5) == verdict
+
+
+@pytest.mark.parametrize(
+    ("latency_ms", "hang_ms", "nodes", "expected_ms"),
+    [
+        (2, 50, 1, (0, 0, 50)),
+        (2, 51, 1, (49, 51, 51)),
+        (10, 200, 1, (0, 0, 200)),
+        (10, 201, 1, (191, 201, 201)),
+        (10, 201, 3, (0, 201, 201)),  # Another node may have been ready.
+    ],
+)
+def test_one_hang_shows_an_outage_in_a_closed_loop(latency_ms, hang_ms, nodes, expected_ms):
+    times = [*range(0, 200, latency_ms), *range(200 + hang_ms, 600, latency_ms)]
+    requests = [Request(200, hang_ms), *(Request(at_ms, latency_ms) for at_ms in times)]
+    assert times_ms(record(requests, is_closed_loop=True, nodes=nodes)) == expected_ms
+
+
+def test_a_slow_system_can_have_an_outage_that_makes_no_request_slow():
+    outage = Outage(1000, 1800, "hold")
+    run = record(outage.hit(Load(rate=20, latency_ms=400, nodes=3).requests()), [outage.fault])
+    at_least_ms, estimate_ms, at_most_ms = times_ms(run)
+    assert at_least_ms <= 800 <= at_most_ms
+    assert estimate_ms == pytest.approx(800, abs=50)
+
+
+def test_a_backlog_after_a_pause_does_not_pass_for_a_slow_system():
+    requests = [each._replace(took_ms=2002) if 1000 <= each.sent_ms < 3300 else each for each in drawn("")]
+    assert times_ms(record(requests, [Fault(1000, 3000, "pause")])) == (2000, 2002, 2100)
+
+
+@pytest.mark.parametrize(("added", "availability"), [("499ms", 1), ("500ms", 0)])
+def test_a_fault_holds_requests_only_if_it_adds_as_much_latency_as_it_lasts(added, availability):
+    requests = [each._replace(took_ms=600) if 1000 <= each.sent_ms < 1500 else each for each in drawn("")]
+    for kind, keys in [
+        ("delay", {"amount": added}),
+        ("delay", {"latency": {"distribution": "exponential", "mean": added}}),
+        ("reorder", {"window": added}),
+        ("disk", {"mode": "slow", "sync": added}),
+    ]:
+        run = record(requests, [Fault(1000, 1500, kind, keys)])
+        assert Measured("availability", run).find(phase="faults").value == availability
+
+
+@pytest.mark.parametrize(("took_ms", "availability"), [(120, 1), (121, 2 / 3)])
+def test_a_response_after_a_fault_waited_for_it_only_if_others_were_twice_as_fast(took_ms, availability):
+    run = record([*drawn("S. "), Request(1200, took_ms)], [Fault(1000, 1250)])
+    assert Measured("availability", run).find(phase="faults").value == availability
+
+
+@pytest.mark.parametrize(("took_ms", "availability"), [(8, 1), (9, 0.5)])
+def test_a_response_at_the_usual_latency_did_not_wait_for_a_fault(took_ms, availability):
+    run = record([*drawn(". "), Request(1100, took_ms)], [Fault(1000, 1101)])
+    assert Measured("availability", run).find(phase="faults").value == availability
+
+
+@pytest.mark.parametrize("start_ms", [0, 500])
+def test_requests_that_wait_long_after_a_fault_do_not_set_the_usual_latency(start_ms):
+    run = record(Outage(start_ms, start_ms + 4000, "hold").hit(drawn("")), [Fault(start_ms, start_ms + 50)])
+    assert times_ms(run)[:2] == (4000, 4002)
+
+
+@pytest.mark.parametrize(
+    ("picture", "verdict"), [("." * 29 + "x", "unknown"), ("xx" + "." * 27 + "x", "pass"), ("xxx", "pass")]
+)
+def test_a_failure_at_the_repair_is_ordinary_only_after_a_longer_streak(picture, verdict):
+    run = record(drawn(picture), [Fault(950, 4000, is_cut_short=True)])
+    assert Measured("downtime", run).verdict(max=60) == verdict
+
+
+@pytest.mark.parametrize(
+    ("picture", "expected_ms"),
+    [
+        pytest.param("", (0, 0, 52), id="at-once"),
+        pytest.param("..xxx", (450, 552, 552), id="outage"),
+        pytest.param("..x", (0, 0, 352), id="one-error"),
+        pytest.param("..S", (0, 0, 52), id="one-slow-success"),
+        pytest.param("x.x.x", (0, 0, 1250), id="stray-errors"),  # It takes 8 successes: 0.4 ** 8 < 0.001.
+        pytest.param("x..x..x..x", (0, 0, 2350), id="sparse-errors"),  # It takes 14: 0.6 ** 14 < 0.001.
+        pytest.param("xx.x.x", (550, 650, 1250), id="partial-outage"),  # It takes 7: (1 / 3) ** 7 < 0.001.
+    ],
+)
+def test_recovery_of_a_picture(picture, expected_ms):
+    run = record(drawn(picture), [Fault(500, 950)])
+    assert times_ms(run, "recovery-time") == expected_ms
+    assert not Measured("recovery-time", run).find().is_lower_bound
+
+
+@pytest.mark.parametrize(
+    ("picture", "verdict"),
+    [("x." * 25, "unknown"), (f"x{'.' * 16}" * 3, "unknown"), (" " * 50, "unknown"), ("." * 47 + "xx ", "pass")],
+)
+def test_a_recovery_that_no_client_has_seen_meets_no_maximum(picture, verdict):
+    assert Measured("recovery-time", record(drawn(picture), [Fault(500, 950)])).verdict(max=60) == verdict
+
+
+@pytest.mark.parametrize(("fault_ms", "period_ms"), [((150, 2250), (1000, 1500)), ((250, 2150), (250, 2150))])
+def test_a_degraded_period_leaves_out_only_successes_that_chance_does_not_explain(fault_ms, period_ms):
+    [period] = degraded_periods(record(drawn("x.x.x"), [Fault(*fault_ms)]).recording)
+    assert (period.start_ns / MS, period.end_ns / MS) == period_ms
+
+
+@pytest.mark.parametrize(("read_count", "is_down"), [(2, False), (3, True)])
+def test_a_side_without_a_quorum_stays_available_only_if_it_serves_each_kind(read_count, is_down):
+    """n2 is isolated, and serves nothing. n1 serves writes, and rejects some reads."""
+    isolated = Outage(1000, 3000).hit(Request(at_ms, 2, "cas", "n2") for at_ms in range(0, END_MS, 100))
+    run = record(drawn("." * 10 + "R." * read_count) + isolated, quorum=None)
+    run.fault(1000, 3000, "partition", groups=[["n1"], ["n2"]])
+    assert times_ms(run)[1] == (2002 if is_down else 0)
