@@ -183,15 +183,6 @@ def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     assert run.metric("availability") == 1
 
 
-@pytest.mark.thorough
-def test_delayed_answers_count_as_available(simulate):
-    delay = '{ kind = "delay", amount = "100ms", at = "1s", duration = "2s" }'
-    run = simulate(experiment_text(delay, "rate = 50", nodes=2))
-    assert run.metric("latency-max") > 200
-    assert run.metric("availability", phase="faults") == 1
-    assert run.metric("downtime") == 0
-
-
 def test_the_gap_between_two_faults_is_no_fault():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000).fault(6000, 7000), fails=lambda ms: ms // 1000 in (1, 6))
     assert [run.value("availability", phase=phase) for phase in ("faults", "after")] == [0, 1]
@@ -239,13 +230,6 @@ def test_an_operation_that_no_client_asks_for_again_has_no_open_outage():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000)).call(1500, 2000, UNAVAILABLE, f="write")
     (result,) = judge_thresholds([Threshold(metric="downtime", max=5)], run.metrics(), run.recording)
     assert result.result == "pass"
-
-
-def test_reads_that_work_do_not_hide_an_outage_of_writes():
-    run = call_every_100_ms(RunBuilder(), f="read")
-    call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 4000, f="write")
-    assert run.value("downtime") == 3.01
-    assert run.value("downtime", f="read") == 0
 
 
 def test_outages_of_two_partitions_are_not_added_up():

@@ -5,7 +5,6 @@ import re
 
 import pytest
 
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.downtime import Downtime
 from chaosctl.analysis.metrics.metric import Observed
@@ -13,6 +12,7 @@ from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
+from tests.analysis.metrics.known_outages import Fault, Request, record
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import quick_first
 
@@ -21,24 +21,22 @@ def close_to(seconds):
     return pytest.approx(seconds, rel=0.15, abs=0.1)
 
 
-def modelled(down_until, *, seed=0, rate=50, latency_ms=2, timeout_ms=1000, holds=False, **info):
+def modelled(down_until, *, seed=0, timeout_ms=1000, holds=False):
     """Return 6 s of a store with three nodes, which refuses or `holds` an operation until `down_until` says.
 
     That function gets the time in ms, the kind of operation, the node and a key from 0 to 9.
     """
-    run, draw = RunBuilder(end_ms=6000, timeout=timeout_ms / 1000, **info).fault(900, 900, "pause"), random.Random(seed)
-    rows = run.recording.operations
-    for number in range(6 * rate):
-        at_ms, node = (number + draw.random()) * 1000 / rate, f"n{number % 3 + 1}"
+    draw = random.Random(seed)
+    requests = []
+    for number in range(300):
+        at_ms, node = (number + draw.random()) * 20, f"n{number % 3 + 1}"
         [f] = draw.choices(["read", "write", "cas"], [5, 4, 1])
-        took_ms = latency_ms * draw.lognormvariate(0, 0.3) + draw.choices([0, 15], [98, 2])[0]
-        until_ms = down_until(at_ms, f, node, draw.randrange(10))
-        took_ms += until_ms - at_ms if until_ms and holds else 0
-        outcome = "info" if took_ms > timeout_ms else "fail" if until_ms and not holds else "ok"
-        for time_ms, kind in ((at_ms, "invoke"), (at_ms + min(took_ms, timeout_ms), outcome)):
-            rows.append(Operation(index=len(rows), time=round(time_ms * MS), type=kind, process=number, f=f, node=node))
-    rows.sort(key=lambda row: row.time)
-    return run
+        took_ms = 2 * draw.lognormvariate(0, 0.3) + draw.choices([0, 15], [98, 2])[0]
+        request = Request(at_ms, took_ms, f, node)
+        if until_ms := down_until(at_ms, f, node, draw.randrange(10)):
+            request = request._replace(took_ms=took_ms + until_ms - at_ms) if holds else request.failed()
+        requests.append(request)
+    return record(requests, [Fault(900, 900, "pause")], timeout_ms)
 
 
 def between(start_ms, end_ms, affects=lambda _f, _node, _key: True):
@@ -110,13 +108,6 @@ def test_an_overload_that_ends_only_with_the_load_is_a_lower_bound(simulate):
 
 
 # Outages of a model, whose every operation is known.
-
-
-@pytest.mark.parametrize("holds", [False, True])
-@pytest.mark.parametrize("latency_ms", [2, 100])
-def test_working_reads_do_not_hide_an_outage_of_writes(holds, latency_ms):
-    run = modelled(between(1000, 3000, lambda f, *_: f == "write"), holds=holds, latency_ms=latency_ms, timeout_ms=5000)
-    assert downtime(run).value == close_to(2)
 
 
 @pytest.mark.parametrize("dead_keys", [2, 5, 8])
@@ -191,10 +182,6 @@ def test_a_time_in_which_nobody_asked_is_no_proven_downtime():
 def test_frequent_reads_prove_nothing_about_a_rare_kind():
     run = modelled(between(0, 0))
     assert [judged(run, f=f, max=0.3).result for f in ("read", "cas")] == ["pass", "unknown"]
-
-
-def test_failures_that_were_as_frequent_before_are_no_proven_recovery_time():
-    assert modelled(between(100, 6000, lambda _f, _node, key: key == 0)).metric("recovery-time").bounds[0] == 0
 
 
 def test_an_outage_of_all_kinds_is_not_named_after_the_first_that_hung():

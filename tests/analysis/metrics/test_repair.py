@@ -94,14 +94,6 @@ def test_takeover_without_our_help_is_exact(simulate):
         assert not run.finished.metrics.find(metric).is_lower_bound
 
 
-def test_short_outage_that_was_cut_off_may_outlast_a_long_one():
-    run = RunBuilder().fault(1000, 4000).fault(7500, 8000, is_cut_short=True)
-    for at_ms in range(0, 10_000, 100):
-        run.call(at_ms, 1, "fail:connection-refused" if 1000 <= at_ms < 4000 or 7500 <= at_ms < 8000 else "ok")
-    outage = run.metric("downtime")
-    assert (outage.value, outage.is_lower_bound) == (3.001, True)
-
-
 def test_ordinary_work_at_the_repair_cuts_nothing_off():
     """Under a lasting delay every answer takes 300 ms, also those that are under way at 8 s."""
     run = RunBuilder().fault(5000, 8000, "delay", is_cut_short=True)
