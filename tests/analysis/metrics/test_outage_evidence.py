@@ -78,6 +78,12 @@ def test_a_request_that_waited_for_a_free_client_proves_nothing_until_it_is_sent
     assert times_ms(run) == (198, 352, 400)
 
 
+def test_requests_that_were_all_in_flight_prove_no_recovery_time():
+    requests = Load(rate=40, arrivals="bursts", weights=(1, 1, 0), latency_ms=100, seed=66).requests()
+    run = record(Outage(1231, 1299, kinds=("write",)).hit(requests), [Fault(1231, 1252)])
+    assert times_ms(run, "recovery-time")[0] <= 1299 - 1252
+
+
 def test_errors_under_an_earlier_fault_do_not_explain_an_outage():
     assert times_ms(record(drawn("x.x.xxx"), [Fault(950, 1250), Fault(1350, 1650)])) == (198, 302, 400)
 
