@@ -4,7 +4,10 @@ Both sides of the split pay out of one account. `place` is the position that a n
 one place conflict. The final statement lists the surviving entries as [number, signed amount]. Times are in ms.
 """
 
+import pytest
+
 from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
+from tests.analysis.metrics.values import claim
 
 
 def withdraw(run: RunBuilder, *, at_ms: int, number: int, amount: int, place: int) -> None:
@@ -28,3 +31,27 @@ def test_a_run_without_an_account_has_no_such_metrics():
     run = RunBuilder()
     run.call(100, 5)
     assert not {"conflicting-writes", "lost-writes", "overdrawn"} & set(run.metrics())
+
+
+@pytest.mark.parametrize(
+    ("f", "outcome", "amount", "overdrawn"),
+    [
+        ("deposit", "ok", 70, 0),
+        ("deposit", "info", 10, 50),
+        ("deposit", "fail", 10, 60),
+        ("withdraw", "info", 10, 60),
+    ],
+)
+def test_an_indeterminate_entry_never_raises_the_overdraft(f, outcome, amount, overdrawn):
+    run = RunBuilder(options={"opening": 100}, workload="account")
+    withdraw(run, at_ms=100, number=1, amount=160, place=1)
+    measured = run.call(200, 5, outcome, f=f, value={"number": 2, "amount": amount, "place": 2}).metric("overdrawn")
+    assert (measured.value, measured.samples) == (overdrawn, 2)
+
+
+@pytest.mark.parametrize(("options", "overdrawn"), [({}, None), ({"opening": 0}, 0)])
+def test_an_overdraft_needs_an_opening_balance_and_an_entry(options, overdrawn):
+    run = RunBuilder(options=options, workload="account")
+    assert claim(run, "overdrawn") is None
+    run.call(100, 5, f="deposit", value={"number": 1, "amount": 5, "place": 1})
+    assert claim(run, "overdrawn") == overdrawn

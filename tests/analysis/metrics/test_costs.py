@@ -1,6 +1,9 @@
 """Messages and syncs per operation, counted by hand. Times are in ms."""
 
+import pytest
+
 from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
+from tests.analysis.metrics.values import claim
 
 
 def values_by_phase(run, name):
@@ -36,3 +39,21 @@ def test_syncs_count_in_their_phase():
         run.event(at_ms, "n1", "synced", role="runner", writes=1)
 
     assert values_by_phase(run, "syncs-per-operation") == {"all": 4 / 3, "before": 1, "faults": 3, "after": 0}
+
+
+@pytest.mark.parametrize(("sees_disks", "syncs"), [(True, 0), (False, 2)])
+def test_syncs_are_measured_if_they_are_visible_or_reported(sees_disks, syncs):
+    run = RunBuilder(sees_disks=sees_disks).call(0, 10)
+    for at_ms in range(syncs):
+        run.event(at_ms, "n1", "synced", role="runner")
+    assert claim(run, "syncs-per-operation") == syncs
+
+
+def test_messages_are_not_measured_without_a_log():
+    run = RunBuilder(election_messages=("vote",)).call(0, 1).event(5, "n1", "became_leader", term=1)
+    assert not {"messages-per-operation", "messages-per-election"}.intersection(run.metrics())
+
+
+def test_an_election_has_no_cost_if_its_messages_are_not_declared():
+    run = RunBuilder().message(1, "n1", "n2").event(5, "n1", "became_leader", term=1)
+    assert claim(run, "messages-per-election") is None

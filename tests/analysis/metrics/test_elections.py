@@ -5,8 +5,10 @@ n1 leads from the start. Times are in ms, and metrics in seconds.
 
 import pytest
 
+from chaosctl.node.event import LEADER_SILENT
 from tests.analysis.metrics.leaders import CRASH_MS, SECOND_LEADER, Election, with_crash, with_leaders
-from tests.analysis.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.run_builder import END_MS, RunBuilder
+from tests.analysis.metrics.values import AtLeast, claim, claim_of, claims_by_phase
 
 
 def test_two_leaders_overlap_until_the_old_one_steps_down():
@@ -97,3 +99,67 @@ def test_stale_writes_count_as_damaging_or_fenced():
     for position, token in enumerate([1, 2, 1, 1, 2]):
         run.event(10 + position, "n3", "written", position=position, token=token)
     assert [run.value(name) for name in ("damaging-writes", "fenced-writes")] == [2, 1]
+
+
+def test_the_order_of_the_resource_decides_which_write_is_damaging():
+    run = RunBuilder().event(10, "n2", "written", position=1, token=1).event(11, "n1", "written", position=0, token=0)
+    assert claim(run, "damaging-writes") == 0
+
+
+@pytest.mark.parametrize(("at_ms", "count"), [(-1, 0), (0, 1), (END_MS - 1, 1), (END_MS, 0)])
+def test_elections_count_from_time_0_until_the_grace_period_ends(at_ms, count):
+    measured = with_leaders(Election(at_ms, "n2", term=2)).metric("elections")
+    assert (measured.value, measured.samples) == (count, 1)
+
+
+def test_two_leaders_at_the_end_give_a_lower_bound_in_the_phases_that_reach_the_end():
+    run = with_leaders(Election(-10, "n2", term=2))
+    assert claims_by_phase(run, "dual-leader-time") == [AtLeast(10), AtLeast(10), None, None]
+    run.fault(1000, 3000, "loss")
+    assert claims_by_phase(run, "dual-leader-time") == [AtLeast(10), 1, 2, AtLeast(7)]
+    assert run.metric("dual-leader-time").samples == 1
+
+
+@pytest.mark.parametrize(
+    ("elected_ms", "stepped_down_ms", "expected"),
+    [
+        (1500, 2000, [0.5, 0, 0.5, 0]),
+        (1500, 2100, [AtLeast(0.6), 0, AtLeast(0.5), 0.1]),
+        (2000, 2100, [0.1, 0, 0, 0.1]),
+    ],
+)
+def test_two_leaders_give_a_lower_bound_if_chaosctl_chose_to_end_their_fault(elected_ms, stepped_down_ms, expected):
+    run = with_leaders(Election(elected_ms, "n2", term=2)).event(stepped_down_ms, "n1", "stepped_down")
+    run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "takeover"})
+    assert claims_by_phase(run, "dual-leader-time") == expected
+
+
+def test_a_leader_that_stops_responding_may_still_lead():
+    run = with_leaders(Election(1000, "n2", term=2)).event(1200, "n1", LEADER_SILENT).event(3000, "n1", "stepped_down")
+    assert claim(run, "dual-leader-time") == AtLeast(0.2)
+
+
+@pytest.mark.parametrize(("healed_ms", "expected"), [(END_MS - 1, 0), (END_MS, None)])
+def test_leader_convergence_needs_time_after_the_heal(healed_ms, expected):
+    run = with_leaders().fault(1000, healed_ms, "partition", **ISOLATE_N1)
+    assert claim(run, "leader-convergence-time") == expected
+
+
+@pytest.mark.parametrize(
+    ("start_ms", "fault", "expected"),
+    [
+        pytest.param(2100, {"kind": "partition", **ISOLATE_N1}, AtLeast(0.1), id="a partition"),
+        pytest.param(2100, {"kind": "loss"}, 3, id="two leaders"),
+        pytest.param(2200, {"kind": "loss"}, 3, id="as the stale leader steps down"),
+        pytest.param(2201, {"kind": "loss"}, 0.2, id="one leader"),
+        pytest.param(4000, {"kind": "loss"}, 0.2, id="as the only leader steps down"),
+        pytest.param(4500, {"kind": "loss"}, 3, id="no leader"),
+    ],
+)
+def test_leader_convergence_is_observed_until_a_partition_or_a_fault_under_one_leader(start_ms, fault, expected):
+    run = with_leaders(Election(1300, "n2", term=2)).event(2200, "n1", "stepped_down")
+    run.event(4000, "n2", "stepped_down").event(5000, "n3", "became_leader", term=3)
+    run.fault(1000, 2000, "partition", **ISOLATE_N1).fault(start_ms, None, **fault)
+    measured = run.metric("leader-convergence-time")
+    assert claim_of(measured) == expected
+    assert measured.extra["each"][0].get("at_least", False) == measured.is_lower_bound

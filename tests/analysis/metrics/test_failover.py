@@ -7,6 +7,8 @@ the run, the time is a lower bound. n1 leads from the start. Times are in ms, an
 import pytest
 
 from tests.analysis.metrics.leaders import CRASH_MS, SECOND_LEADER, Election, with_crash, with_leaders
+from tests.analysis.metrics.run_builder import MS, RunBuilder
+from tests.analysis.metrics.values import AtLeast, Between, claim, claim_of
 
 
 @pytest.mark.parametrize(
@@ -80,3 +82,121 @@ def test_only_awaited_takeovers_count_if_there_are_any(elected_ms, expected):
     run = with_crash(with_leaders(Election(4000, "n2", term=2), Election(elected_ms, "n3", term=3)))
     measured = run.fault(5000, 6000, "pause", targets=["n2"], keys={"until": "takeover"}).metric("takeover-time")
     assert (measured.value, measured.is_lower_bound) == expected
+
+
+def reactions(run, name):
+    """Return the name of each fault that has a time in this metric, with that time."""
+    measured = run.metric(name)
+    if measured is None:
+        return []
+    return [(entry["fault"], entry["seconds"]) for entry in measured.extra["each"]]
+
+
+@pytest.mark.parametrize(
+    ("alarms_ms", "expected"),
+    [
+        pytest.param([5200], [("crash", 0.2)], id="the pause went unnoticed"),
+        pytest.param([1400, 5200, 5300], [("pause", 0.4), ("crash", 0.2)], id="both were noticed"),
+        pytest.param([2000], [("pause", 1)], id="as the pause ends"),
+        pytest.param([2001], [], id="after the pause"),
+        pytest.param([5000], [], id="as the crash begins"),
+        pytest.param([5500], [("crash", 0.5)], id="with the failover"),
+        pytest.param([5501], [], id="after the failover"),
+    ],
+)
+def test_an_alarm_counts_for_the_fault_that_can_have_caused_it(alarms_ms, expected):
+    """The leader survives the pause, and the delay hits a leader that has already failed."""
+    run = with_leaders(Election(5500, "n2", term=2)).event(5050, "n2", "suspected", of="n3")
+    for start_ms, end_ms, kind in [(1000, 2000, "pause"), (5000, 7000, "crash"), (5100, 7000, "delay")]:
+        run.fault(start_ms, end_ms, kind, targets=["n1"])
+    for at_ms in alarms_ms:
+        run.event(at_ms, "n2", "election_started")
+    assert reactions(run, "detect-time") == expected
+
+
+def test_an_alarm_counts_for_the_later_of_two_faults_that_the_leader_survives():
+    run = with_leaders().event(2200, "n2", "suspected", of="n1")
+    run.fault(1000, 3000, "delay", targets=["n1"]).fault(2000, 3000, "loss", targets=["n1"])
+    assert reactions(run, "detect-time") == [("loss", 0.2)]
+
+
+@pytest.mark.parametrize(
+    ("partition_ms", "node", "seconds"), [(999, "n3", 0.3), (999, "n2", 0.1), (CRASH_MS, "n3", 0.1)]
+)
+def test_only_a_node_that_was_separated_before_the_fault_cannot_detect_it(partition_ms, node, seconds):
+    run = with_leaders(SECOND_LEADER).fault(partition_ms, 5000, "partition", cuts=[["n1", "n3"], ["n2", "n3"]])
+    run.event(1100, node, "election_started").event(1300, "n2", "election_started")
+    assert claim(with_crash(run), "detect-time") == seconds
+
+
+@pytest.mark.parametrize("name", ["detect-time", "takeover-time"])
+def test_a_crash_without_any_reaction_gives_a_lower_bound(name):
+    measured = with_crash(with_leaders().event(-60, "n1", "election_started")).metric(name)
+    assert claim_of(measured) == AtLeast(9)
+    assert measured.extra["each"] == [{"fault": "crash", "occurrence": 0, "seconds": 9, "at_least": True}]
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_repaired", "expected"), [("pause", True, AtLeast(2)), ("pause", False, None), ("delay", True, None)]
+)
+def test_a_failover_was_due_if_only_the_repair_brought_the_leader_back(kind, is_repaired, expected):
+    run = with_leaders().fault(6000, 8000, kind, targets=["n1"], is_cut_short=is_repaired)
+    assert claim(run, "takeover-time") == expected
+
+
+def test_only_the_failover_that_the_repair_cut_off_is_listed_as_a_lower_bound():
+    run = with_crash(with_leaders(SECOND_LEADER)).fault(6000, 8000, "pause", targets=["n2"], is_cut_short=True)
+    assert [entry.get("at_least") for entry in run.metric("takeover-time").extra["each"]] == [None, True]
+
+
+@pytest.mark.parametrize(
+    ("faults", "cause"),
+    [
+        pytest.param([(1000, 6000, "pause"), (2000, 6000, "crash")], ("pause", 4), id="the first that silences"),
+        pytest.param([(1000, 5000, "pause"), (2000, 6000, "delay")], ("pause", 4), id="which ends just then"),
+        pytest.param([(1000, 4999, "pause"), (2000, 6000, "delay")], ("delay", 3), id="or else the latest"),
+        pytest.param([(1000, 6000, "delay"), (4000, 4500, "pause")], ("pause", 1), id="even if it has just ended"),
+        pytest.param(
+            [(500, 6000, "delay"), (600, 6000, "delay"), (1000, 6000, "loss"), (2000, 3000, "pause")],
+            ("loss", 4),
+            id="or else the latest active one",
+        ),
+    ],
+)
+def test_a_failover_is_charged_to_its_most_likely_cause(faults, cause):
+    run = with_leaders(Election(5000, "n2", term=2), Election(7000, "n3", term=3))
+    for start_ms, end_ms, kind in faults:
+        run.fault(start_ms, end_ms, kind, targets=["n1"])
+    assert reactions(run, "takeover-time") == [cause]
+
+
+@pytest.mark.parametrize("keys", [{}, {"until": "takeover"}])
+def test_a_leader_that_is_hit_as_it_is_elected_is_not_its_own_successor(keys):
+    run = RunBuilder().event(1000, "n1", "became_leader", term=1).event(1300, "n2", "became_leader", term=2)
+    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys=keys), "takeover-time") == 0.3
+
+
+def test_a_stale_leader_from_the_start_of_the_fault_is_no_failover():
+    run = with_leaders(Election(1000, "n2", term=0))
+    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "takeover"}), "takeover-time") is None
+
+
+@pytest.mark.parametrize(
+    ("within_ms", "expected", "precision_s"),
+    [(0, 0.7, None), (200, Between(0.5, 0.7), 0.2), (900, Between(0, 0.7), 0.9)],
+)
+def test_a_polled_failover_happened_at_some_time_since_the_previous_poll(within_ms, expected, precision_s):
+    run = with_leaders().event(1700, "n2", "became_leader", term=2, within_ns=within_ms * MS)
+    assert claim(run, "takeover-time") is None
+    measured = with_crash(run).metric("takeover-time")
+    assert (claim_of(measured), measured.extra.get("precision_s")) == (expected, precision_s)
+
+
+def test_a_leader_that_survives_a_fault_until_the_run_ends_needed_no_failover():
+    assert claim(with_leaders().fault(1000, None, "delay", targets=["n1"]), "takeover-time") is None
+
+
+def test_polling_does_not_shorten_a_failover_that_never_happened():
+    run = RunBuilder().event(0, "n1", "became_leader", term=1, within_ns=200 * MS)
+    measured = with_crash(run).metric("takeover-time")
+    assert (claim_of(measured), measured.bounds[0]) == (AtLeast(9), 9)

@@ -7,6 +7,7 @@ a part of g, and also dirty if that part is compensated later. Times are in ms.
 import pytest
 
 from tests.analysis.metrics.run_builder import RunBuilder
+from tests.analysis.metrics.values import AtLeast, claim, claims_by_phase
 
 TWO_STEPS = [(1000, "n1", "g"), (1400, "n2", "g")]
 COMPENSATED = [(1000, "n1", "g"), (1400, "n1", "g/back")]
@@ -88,3 +89,29 @@ def test_abort_cause_comes_from_the_decision_or_else_the_first_abort(events, cau
 def test_abort_rate_ignores_consensus_decisions():
     run = RunBuilder().event(5, "n1", "decided", slot=0, value=7)
     assert "abort-rate" not in run.metrics()
+
+
+def test_aborts_count_in_their_phase_and_keep_their_first_cause():
+    run = RunBuilder().fault(1000, 2000).event(500, "n1", "decided", gid="a", decision="commit")
+    run.event(2500, "n1", "decided", gid="b", decision="abort", cause="lock-timeout")
+    run.event(2600, "n1", "decided", gid="c", decision="commit")
+    run.event(2700, "n1", "decided", gid="d", decision="commit")
+    for gid in ("b", "c", "undecided"):
+        run.event(2800, "n2", "refused", gid=gid)
+    assert claims_by_phase(run, "abort-rate") == [2 / 4, 0, None, 2 / 3]
+    assert shares_by_cause(run) == {"lock-timeout": 1 / 4, "untold": 1 / 4}
+
+
+# Time in doubt.
+
+
+def test_time_in_doubt_is_split_by_phase_and_by_node():
+    run = RunBuilder().fault(1000, 2000)
+    run.event(700, "n1", "prepared", gid="g", effects={}).event(800, "n2", "prepared", gid="g", effects={})
+    run.event(900, "n2", "committed", gid="g")
+    assert claims_by_phase(run, "in-doubt-time") == [AtLeast(9.3), 0.3, 1, AtLeast(8)]
+
+    run.event(2500, "n1", "committed", gid="g")
+    assert claims_by_phase(run, "in-doubt-time") == [1.8, 0.3, 1, 0.5]
+    assert [claim(run, "in-doubt-time", node=node) for node in ("n1", "n2", "n3")] == [1.8, 0.1, None]
+    assert run.metric("in-doubt-time").extra["total"] == 1.9

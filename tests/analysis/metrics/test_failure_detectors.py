@@ -4,9 +4,12 @@ A mistake is a suspicion of a running node. Query accuracy is the share of that 
 Times are in ms.
 """
 
+from operator import itemgetter
+
 import pytest
 
 from tests.analysis.metrics.run_builder import END_MS, MS, RunBuilder
+from tests.analysis.metrics.values import AtLeast, claim, claim_of, claims_by_phase
 
 
 def monitored_run(*events: tuple[int, str, str]) -> RunBuilder:
@@ -52,3 +55,41 @@ def test_a_node_that_stays_down_unsuspected_gives_a_lower_bound():
 def test_unnoticed_crash_is_no_sample():
     run = monitored_run((2000, "n2", "killed"), (2050, "n2", "started"), (2060, "n2", "ready"))
     assert "detect-time" not in run.metrics()
+
+
+def crash(from_ms, to_ms, node="n2"):
+    return [(from_ms, node, "killed"), (to_ms, node, "started"), (to_ms, node, "ready")]
+
+
+def suspicion(from_ms, to_ms):
+    return [(from_ms, "n1", "suspected"), (to_ms, "n1", "trusted")]
+
+
+@pytest.mark.parametrize(
+    ("events", "expected"),
+    [
+        pytest.param(suspicion(1200, 2000), 0.2, id="until the restart"),
+        pytest.param(suspicion(1200, 1999), None, id="withdrawn"),
+        pytest.param(suspicion(2000, 2100), None, id="too late"),
+        pytest.param(suspicion(1200, 1300) + suspicion(1500, 2100), 0.5, id="renewed"),
+        pytest.param(crash(1100, 1200, "n1") + suspicion(1500, 2100), None, id="the monitor was down"),
+    ],
+)
+def test_a_crash_is_detected_by_the_suspicion_that_lasts_until_the_restart(events, expected):
+    run = monitored_run(*sorted(crash(1000, 2000) + events, key=itemgetter(0)))
+    assert claim(run, "detect-time") == expected
+
+
+@pytest.mark.parametrize(("down_ms", "expected", "mean_s"), [(400, 0.4, 0.3), (600, AtLeast(0.6), 0.4)])
+def test_an_unnoticed_crash_counts_if_it_outlasted_every_detection(down_ms, expected, mean_s):
+    events = crash(1000, 2000) + suspicion(1200, 2000) + crash(3000, 4000) + suspicion(3400, 4000)
+    run = monitored_run(*sorted(events, key=itemgetter(0)), *crash(5000, 5000 + down_ms))
+    measured = run.metric("detect-time")
+    assert (claim_of(measured), measured.extra["mean_s"]) == (expected, pytest.approx(mean_s))
+
+
+def test_a_mistake_that_spans_two_phases_counts_once_and_lowers_the_accuracy_of_both():
+    run = monitored_run(*suspicion(1000 - 1 / MS, 1500)).fault(1000, 2000)
+    assert claims_by_phase(run, "mistake-rate") == [0.1, 1, 0, 0]
+    assert claims_by_phase(run, "query-accuracy")[1:] == [1 - 1e-9, 0.5, 1]
+    assert run.metric("mistake-rate").samples == run.metric("query-accuracy").samples == 1

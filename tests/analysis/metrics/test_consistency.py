@@ -6,29 +6,8 @@ Siblings are concurrent values that one read returns together. Times are in ms.
 import pytest
 
 from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
-
-
-class Store(RunBuilder):
-    """A run on one key: `write(0, 1).read(20, 1)` writes 1 at 0 ms and reads it at 20 ms. Each takes 10 ms."""
-
-    def __init__(self):
-        super().__init__(workload="key-value")
-
-    def call(self, *args, **row_fields):
-        super().call(*args, **row_fields)
-        for index, row in enumerate(self.recording.operations):  # As a recorder numbers them: in order of time.
-            row.index = index
-        return self
-
-    def write(self, at_ms, value, took_ms=10, outcome="ok", **row_fields):
-        return self.call(at_ms, took_ms, outcome, f="write", value=[0, value], **row_fields)
-
-    def read(self, at_ms, value, **row_fields):
-        return self.call(at_ms, 10, "ok", f="read", value=[0, value], **row_fields)
-
-    def report_replacement(self, at_ms, value, *, seen):
-        """Report that `value` replaced the values that its writer had seen."""
-        return self.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=seen)
+from tests.analysis.metrics.stores import Store
+from tests.analysis.metrics.values import AtLeast, claim, claim_of, claims_by_phase
 
 
 @pytest.mark.parametrize(
@@ -131,3 +110,41 @@ def test_lost_writes_can_be_recomputed_from_the_reference(simulate, keys):
     # The smaller side has 2 of 5 nodes for 1.5 s. One side loses about all its writes, and none before the partition.
     assert len(lost) > 20
     assert min(ack.time for ack in lost) > 1e9
+
+
+def test_a_stale_read_counts_for_the_side_of_its_node():
+    store = Store().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]).write(0, 1).write(20, 2)
+    store.read(500, 2).read(1100, 1).read(1200, 2).read(1300, 2, node="n2").read(FINAL_READ_MS, 1, final=True)
+    assert [claim(store, "stale-reads", side=side) for side in ("", "minority", "majority")] == [1 / 4, 1 / 2, 0]
+    assert claims_by_phase(store, "stale-reads") == [1 / 4, 0, 1 / 3, None]
+
+
+def test_siblings_are_those_of_the_worst_read_under_load():
+    store = Store().fault(1000, 2000).write(0, 1).write(0, 2).write(0, 3).read(40, {"siblings": [1, 2]}).read(2500, 2)
+    store.read(1500, {"siblings": []}).read(FINAL_READ_MS, {"siblings": [1, 2, 3]}, final=True)
+    assert claims_by_phase(store, "siblings") == [2, 2, None, 1]
+
+
+def test_no_loss_is_proven_only_by_a_final_read_and_only_for_acknowledged_writes():
+    store = Store().write(0, 1, outcome="info:net-timeout").write(20, 2).write(40, 3).read(60, 3)
+    assert claim(store, "lost-writes") is None
+    lost = store.read(FINAL_READ_MS, 3, final=True).metric("lost-writes")
+    assert (claim_of(lost), lost.samples) == (0, 2)
+
+
+def test_a_write_that_a_crash_rolled_back_is_lost_without_a_final_read():
+    store = Store().fault(1000, 2000, targets=["n1"]).write(0, 1).write(20, 2).read(3000, 1)
+    assert store.value("lost-writes") == store.value("lost-writes", phase="before") == 1
+
+
+def test_the_losses_of_a_counter_belong_to_no_phase():
+    store = Store("counter").call(0, 10, f="increment", value=[0, 1]).read(FINAL_READ_MS, 0, final=True)
+    assert claims_by_phase(store, "lost-writes") == [AtLeast(1), AtLeast(0), None, None]
+
+
+@pytest.mark.parametrize(("left", "stale"), [(4, 0), (5, 1)])
+def test_a_page_of_a_shop_is_stale_if_any_stock_level_is(left, stale):
+    run = RunBuilder().call(100, 10, f="browse", value={"item": 1, "left": {"n1": 5, "n2": left}})
+    assert claim(run, "stale-reads") is None
+    run.event(0, "n1", "stocked", item=1, left=5).event(0, "n2", "stocked", item=1, left=5)
+    assert claim(run.event(50, "n2", "sold", item=1, left=4), "stale-reads") == stale
