@@ -204,6 +204,12 @@ def _order_lags(observed: Observed) -> list[Interval]:
 
 def _repair_lags(observed: Observed) -> list[Interval]:
     """Return for each piece of damaged data the time until it was repaired."""
-    repaired_ns = {event.subject: event.time for event in events_of(observed.recording, Repaired)}
-    damage = events_of(observed.recording, Damaged)
-    return [observed.interval(event.time, repaired_ns.get(event.subject)) for event in damage]
+    repairs_ns: defaultdict[str, list[int]] = defaultdict(list)
+    for repair in events_of(observed.recording, Repaired):
+        repairs_ns[repair.subject].append(repair.time)
+    lags = []
+    for damage in events_of(observed.recording, Damaged):
+        # A repair may need several attempts, and an earlier one was for something else, such as a lost message.
+        attempts_ns = [time_ns for time_ns in repairs_ns[damage.subject] if time_ns >= damage.time]
+        lags.append(observed.interval(damage.time, max(attempts_ns, default=None)))
+    return lags
