@@ -96,9 +96,8 @@ def transfers_of(observed: Observed) -> Iterator[Transfer]:
         compensating_commits = compensation.events_of_type(Committed) if compensation else []
 
         times_ns = [event.time for event in commits + compensating_commits]
-        is_committed_everywhere = transaction.participants <= {event.node for event in commits}
         # A transfer that neither committed everywhere nor was undone stays partial until the end of the run.
-        completed_ns = max(times_ns) if compensating_commits or is_committed_everywhere else None
+        completed_ns = max(times_ns) if compensating_commits or transaction.is_committed else None
         yield Transfer(
             commits=commits + compensating_commits,
             partly_committed=observed.interval(min(times_ns), completed_ns),
@@ -118,8 +117,8 @@ class _Exposure(NamedTuple):
 
 
 def _exposures_of(transfer: Transfer, until_ns: int) -> list[_Exposure]:
-    """Return an exposure from each of the transfer's commits before `until_ns`."""
-    return [_Exposure(commit.node, (commit.time, until_ns)) for commit in transfer.commits if commit.time < until_ns]
+    """Return an exposure from each of the transfer's commits to `until_ns`. That of a later commit is empty."""
+    return [_Exposure(commit.node, (commit.time, until_ns)) for commit in transfer.commits]
 
 
 def _share_of_exposed_audits(observed: Observed, exposures: list[_Exposure]) -> list[MeasuredValue]:
