@@ -75,3 +75,8 @@ def test_a_response_that_waited_for_the_repair_gives_a_lower_bound(is_repaired, 
     assert claim(run, "latency-p50", phase="faults") == AtLeast(500)  # Nothing succeeded during the pause.
     run.call(6100, *TIMEOUT)  # It is longer, but does not show that such waits end by themselves.
     assert claim(run, "latency-p50") == expected
+
+
+def test_a_response_of_the_usual_speed_has_not_waited_for_the_repair():
+    run = with_latencies([10] * 3).fault(6000, 8000, "loss", is_cut_short=True).call(7995, 10)
+    assert claim(run, "latency-max") == 10

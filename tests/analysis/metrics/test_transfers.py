@@ -58,3 +58,12 @@ def test_a_transfer_converges_with_its_last_commit(commits, expected):
 
 def test_audits_prove_nothing_if_the_nodes_report_no_transactions():
     assert not {"fractured-reads", "dirty-reads"}.intersection(RunBuilder().call(0, 10, f="audit").metrics())
+
+
+def test_an_audit_before_or_between_transfers_is_not_fractured():
+    run = (
+        with_commits((100, "n1", "f"), (200, "n2", "f"), (1000, "n1", "g"))
+        .call(50, 10, f="audit")
+        .call(500, 10, f="audit")
+    )
+    assert claim(run, "fractured-reads") == 0

@@ -95,3 +95,4 @@ def test_lost_writes_excludes_late_and_unacknowledged_effects():
 
     assert lost_writes("idle") == [1]  # b. c was never acknowledged.
     assert lost_writes("timeout") == []  # b may still be shipped.
+    assert measure_all(order_recording("ab/ab/", "timeout")).value("lost-writes") == 0  # Nothing is missing.
