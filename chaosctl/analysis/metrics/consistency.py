@@ -255,7 +255,7 @@ def _lost_values(recording: Recording) -> Losses:
     visibility = visibility_of(recording)
     if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
         return Losses([], samples=0)
-    samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
+    samples = sum(write.call.outcome == "ok" for write in visibility.writes)
     # The reads of a counter, for example, show how many writes are lost, but not which ones.
     if visibility.is_guess:
         return Losses([], samples, is_lower_bound=not visibility.is_exact, unidentified=len(visibility.lost))
