@@ -122,6 +122,8 @@ class _ChangeFinder:
                 word = " or " if isinstance(operator, ast.And) else " and "
                 text = word.join(f"({self._text(operand)})" for operand in operands)
                 yield self._replace("swap and, or", node, f"({text})")
+                yield self._replace("keep one operand", node, f"({self._text(operands[0])})")
+                yield self._replace("keep one operand", node, f"({self._text(operands[-1])})")
             case ast.BinOp(left=left, right=right) if _is_sum_or_difference(node):
                 sign = "-" if isinstance(node.op, ast.Add) else "+"
                 text = f"({self._text(left)} {sign} ({self._text(right)}))"
