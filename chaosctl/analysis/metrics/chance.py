@@ -128,8 +128,7 @@ def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> f
     """Estimate the probability that an operation is missed, from streaks with `answer_count` answers between them."""
     missed_count = sum(map(len, streaks))
     # A few errors that lie close together do not show a system in which most operations fail.
-    answer_count = max(answer_count, min(NEARBY_GAPS))
-    count = missed_count + answer_count
+    count = missed_count + max(answer_count, min(NEARBY_GAPS))
     # There are two estimates: the share of missed operations, and the share of answers that a streak follows. They
     # agree if failures are independent. The second estimate is lower if the streaks are real outages.
     share = min(missed_count / count, len(streaks) / answer_count)

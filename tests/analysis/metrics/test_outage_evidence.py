@@ -40,6 +40,7 @@ def times_ms(run, metric="downtime", **selection):
         pytest.param("x.xxx.x", ".", "", (0, 0, 400), id="degraded"),
         pytest.param("x.xxxxxxx.x", ".", "", (0, 0, 800), id="just-within-chance"),  # 3 * (5 / 15) ** 7 > 0.001
         pytest.param("x.xxxxxxxx.x", ".", "", (698, 802, 900), id="too-long-for-chance"),
+        pytest.param(f"x.{'x' * 11}." * 2, ".", "", (0, 0, 1200), id="brief-dead-shard"),  # 4 * (16 / 26) ** 11 > 0.001
         pytest.param(f"xxxxx.x.x.{'x' * 25}.x", ".", "", (2398, 2502, 2600), id="stutter"),
         pytest.param(f"x{'.' * 20}xxx{'.' * 20}x", ".", "", (0, 0, 400), id="rare-errors"),
         pytest.param(f"x{'.' * 20}xxxx{'.' * 20}x", ".", "", (298, 402, 500), id="too-long-for-rare-errors"),
