@@ -107,11 +107,9 @@ def _comparable_gaps(
 ) -> dict[int, Gap]:
     """Return the gaps that missed an operation like `example`, which was missed in this outage.
 
-    An operation is alike if it followed the same fault, and either failed or waited more than half as long.
+    An operation is alike if it followed the same fault, and either failed or waited for over half of the outage.
     """
     wait_ns = outage.end_ns - outage.start_ns
-    if example.is_answered:
-        wait_ns = min(wait_ns, example.elapsed_ns)
 
     def faults_before(call: Call) -> int:
         return bisect_right(demand.fault_starts_ns, demand.attributed_time_ns(call))
