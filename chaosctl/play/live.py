@@ -138,7 +138,8 @@ class Live(Engine):
         end_ns = max([end_ns, *(move.time_ns + 2 * NS_PER_MS for move in moves)])
         tables = self.game.tables(moves, rows, until_ns=end_ns)
         self.game.file.save(end_ns, tables)
-        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(self.game.file.plan_until(end_ns, tables).experiment))
+        played = self.game.file.plan_until(end_ns, tables).experiment
+        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(played, portable=True))
 
     def _run_time_ns(self) -> int:
         return time.monotonic_ns() - self._begun.zero_ns if self._begun else 0

@@ -25,6 +25,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.recording.trust import untrusted_files
 from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import shell_argument
 from chaosctl.support.user_code import UserCode
 
 
@@ -55,6 +56,9 @@ def recorded_experiment(run: StoredRun, changes: Sequence[str] = ()) -> Experime
 def _activate_if_trusted(run: StoredRun, code: UserCode) -> None:
     """Execute the experiment's Python files, or raise BadInput if the user has never run one of them."""
     if files := untrusted_files(code):
-        advice = f"If you trust it, run it once: chaosctl run {run.folder / EXPERIMENT_FILE}"
+        # The new run becomes the newest of its experiment, so it should be the same run as far as possible.
+        options = ["--simulate"] if run.recording.info.setup.is_simulated else []
+        arguments = [*options, "--seed", run.metadata.get("seed", 0), run.folder / EXPERIMENT_FILE]
+        advice = f"If you trust it, run it once: chaosctl run {' '.join(map(shell_argument, arguments))}"
         raise BadInput(f"{run.folder}: needs {files[0]}, which you have never run. {advice}")
     code.activate()

@@ -20,6 +20,7 @@ from pathlib import Path
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import GENERATED
+from chaosctl.experiment.relocation import relocate
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.toml.overrides import apply_overrides, parse_path
@@ -126,7 +127,11 @@ def _only(table: TomlTable, keys: Sequence[str]) -> TomlTable:
 
 def _read(file: Path) -> TomlTable:
     text = decode(read_experiment_file(file), str(file))
-    return parse(text, Diagnostics(str(file), text))
+    diagnostics = Diagnostics(str(file), text)
+    data = parse(text, diagnostics)
+    relocate(data, diagnostics)
+    diagnostics.raise_if_any()
+    return data
 
 
 def _merge(inherited: TomlTable, own: TomlTable) -> TomlTable:

@@ -109,7 +109,7 @@ def write_file(result: ShrinkResult, results_folder: Path) -> Path:
     else:
         found = "Found by shrink: the smallest experiment"
     description = f"{found} that still fails {checks}. {as_sentence(result.why)}"
-    write_text(path, dump(experiment.model_copy(update={"description": description})))
+    write_text(path, dump(experiment.model_copy(update={"description": description}), portable=True))
     return path
 
 
