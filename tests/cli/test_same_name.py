@@ -40,7 +40,9 @@ def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
 
     assert index_title() == "1 of 2 not as expected"
     for named in ([], ["ask"]):
-        assert "! ask (bad/ask.toml --simulate) was not as expected" in chaosctl("report", *named).stdout
+        is_shown_in_full = in_one_command and not named
+        failure = "FAIL  ask" if is_shown_in_full else "! ask (bad/ask.toml --simulate) was not as expected"
+        assert failure in chaosctl("report", *named).stdout
         assert "FAIL: ask (bad/ask.toml --simulate)" in chaosctl("report", "--markdown", *named).stdout
         documents = [json.loads(line) for line in chaosctl("report", "--json", "--all", *named).stdout.splitlines()]
         verdicts = {document["origin"]["file"]: document["verdict"]["verdict"] for document in documents}
