@@ -72,7 +72,7 @@ def test_exit_code_and_plain_text_report_the_verdict(program, behaviour, code, h
     assert (result.returncode, result.stderr) == (code, "")
     assert headline in result.stdout.splitlines()[0]
     assert "\x1b" not in result.stdout
-    texts = [line for line in result.stdout.splitlines() if "chaosctl report" not in line]  # Commands stay whole.
+    texts = [line for line in result.stdout.splitlines() if "chaosctl " not in line]  # Commands stay whole.
     assert max(map(len, texts)) <= columns
 
 

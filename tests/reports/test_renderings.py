@@ -76,10 +76,11 @@ def test_evidence_has_expectation_findings_and_fault(store):
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
 def test_report_respects_width_and_encoding(store, width, encoding):
-    lines = terminal_report(store(*failed_run()), width, encoding).splitlines()
-    commands = [line for line in lines if "chaosctl report " in line]
+    run = store(*failed_run())
+    lines = terminal_report(run, width, encoding).splitlines()
+    commands = [line for line in lines if "chaosctl report " in line or "Reproduce: " in line]
     assert max(len(line) for line in lines if line not in commands) <= width
-    in_full = terminal_report(store(*failed_run()), 400, encoding).splitlines()
+    in_full = terminal_report(run, 400, encoding).splitlines()
     assert set(commands) <= set(in_full), "a command stays on one line, so it can be copied"
 
 

@@ -74,6 +74,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     case = SubElement(suite, "testcase", classname=str(suite.get("name")), name="verdict")
     lines = [f"{row.name}: {row.text}" for row in summary.rows]
     lines += [*summary.reasons, *summary.doubts, *tables.problem_lines(run), summary.tested]
+    lines += [f"{label}: {text}" for label, text in summary.reproduction.items()]
 
     if (baseline := run.unmet_baseline) and (baseline.worse or summary.is_expected):
         message = f"{baseline.verdict}: {baseline_text.title(baseline)}"

@@ -102,8 +102,8 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     answers = [(UNICODE.verdicts.get(row.result, ""), row.name, row.text) for row in summary.rows]
     yield table([("", "", ""), *answers], [LEFT] * 3)
     yield from map(escape, [*summary.reasons, *summary.doubts])
-    if summary.reproduce_command:
-        yield escape(f"Reproduce: {summary.reproduce_command}")
+    if summary.reproduction:
+        yield _code_block(f"{label}: {text}" for label, text in summary.reproduction.items())
 
     for quotes in summary.quotes:
         yield escape(quotes.heading())

@@ -100,9 +100,7 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: 
         limit = len(summary.facts) if show_all else MAX_FACTS
         parts.append(facts_table(fact_rows(run, summary.facts, limit), width))
     parts += ["", *(paragraph_of(line, width) for line in (*summary.remarks, *summary.limits))]
-    return Group(
-        *parts, *command_lines({"Reproduce": summary.reproduce_command, "Next": summary.next_command("--html")})
-    )
+    return Group(*parts, *command_lines(summary.reproduction | {"Next": summary.next_command("--html")}))
 
 
 def _fault_timeline_parts(
