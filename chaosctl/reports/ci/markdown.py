@@ -8,6 +8,7 @@ The report is a list of blocks, such as a paragraph or a table, with empty lines
 part of its text, so everything outside code blocks passes through `escape`.
 """
 
+import html
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -64,6 +65,11 @@ def render_baseline(comparison: BaselineComparison) -> str:
         blocks.append(table([headings, *rows]))
     blocks.append("\n".join(steps))
     return "\n\n".join(blocks) + "\n"
+
+
+def folded(line: str, report: str) -> str:
+    """Return one line of plain text, which opens to show a report."""
+    return f"<details><summary>{html.escape(line)}</summary>\n\n{report}\n</details>\n"
 
 
 def table(rows: Sequence[Sequence[str]], alignments: Sequence[str] = ()) -> str:
