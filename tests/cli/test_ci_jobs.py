@@ -98,6 +98,7 @@ def test_the_github_job_fails_on_a_regression_and_still_uploads_the_reports(tmp_
     assert [script.returncode for script in scripts] == [0, 1, 0], [script.stderr for script in scripts]
     assert f"::error file={Path(inputs['experiments'], 'bad.toml')},line=7" in scripts[1].stderr.decode()
     assert "latency-p50" in (tmp_path / "summary").read_text()
+    assert str(tmp_path) not in scripts[1].stdout.decode() + (tmp_path / "summary").read_text()
     assert red_suites(uploaded / "junit.xml") == [True, False]
     for name in ("good", "bad"):
         [page] = uploaded.glob(f"{name}/2*/report.html")
