@@ -1,5 +1,7 @@
 """The keys that only the file of a Maelstrom node has: the user's program, which speaks the protocol of nodes."""
 
+import os
+
 from chaosctl.experiment.model import Experiment, SystemTable
 
 
@@ -11,7 +13,9 @@ class NodeSystem(SystemTable):
 
     @property
     def subject(self) -> str:
-        return f"your node {' '.join(self.command)}".strip()
+        # The folders say nothing to a reader in another checkout.
+        words = [os.path.basename(word) if os.path.isabs(word) else word for word in self.command]
+        return " ".join(["your node", *words])
 
 
 class NodeExperiment(Experiment):
