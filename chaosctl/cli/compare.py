@@ -12,7 +12,7 @@ of a range. That lists each tried value with the index of its column, or with No
 
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import chain, pairwise
 from pathlib import Path
@@ -139,12 +139,18 @@ def compare(
     if commands and (len(commands) == 1 or has_several_systems or vary):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
-    systems = [load_file(find_experiment(name), catalogue()).system for name in experiments]
+    resolve_all(find_experiment, experiments)
     value_range = _only_range(vary, has_other_columns=has_several_systems)
     if value_range:  # Its first values stand for all when we choose the runtime.
         specs = [spec_of(experiments[0], value_range, number) for number in value_range.first_values()]
+    elif commands:
+        system = load_file(find_experiment(experiments[0]), catalogue(), overrides).system
+        specs = list_columns(experiments, (), (), commands, [system])
     else:
-        specs = list_columns(experiments, broken_variants, vary, commands, systems)
+        specs = list_columns(experiments, (), vary)
+        if broken_variants:
+            systems = [experiment.system for experiment in _valid_experiments(specs, overrides)]
+            specs = list_columns(experiments, broken_variants, vary, systems=systems)
 
     runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
     is_simulated = runtime == "simulation"
@@ -205,7 +211,7 @@ def _choose_runtime(
 ) -> str:
     """Return the runtime that the user asks for, or else "simulation" if all columns allow it. Raises BadInput."""
     if simulate is None:
-        simulate = all(_can_simulate(spec, overrides) for spec in specs)
+        simulate = all(map(_can_simulate, _valid_experiments(specs, overrides)))
     if simulate:
         return "simulation"
     if dask is not None:
@@ -213,11 +219,14 @@ def _choose_runtime(
     return "processes"
 
 
-def _can_simulate(spec: ColumnSpec, overrides: Sequence[str]) -> bool:
-    try:
-        experiment = load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
-    except BadInput:
-        return True  # Loading the columns reports this error, together with those of the other columns.
+def _valid_experiments(specs: Sequence[ColumnSpec], overrides: Sequence[str]) -> Iterator[Experiment]:
+    """Yield the experiment of each valid column. Loading the columns later reports the errors of all the others."""
+    for spec in specs:
+        with suppress(BadInput):
+            yield load_file(find_experiment(spec.experiment), catalogue(), (*overrides, *spec.overrides))
+
+
+def _can_simulate(experiment: Experiment) -> bool:
     return isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes
 
 
