@@ -69,7 +69,7 @@ Explorer = Callable[[Plan, ExploreOptions, Path, Display], Sweep]
 
 
 def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: Display) -> Sweep:
-    """Try single faults and a swarm. Simulations that an earlier exploration has logged are not repeated."""
+    """Try single faults and a swarm. Simulations that an interrupted exploration has logged are not repeated."""
     experiment = plan.experiment
     is_simulated = plan.subject.default_runtime == "simulation"
     if options.limit and not is_simulated:
@@ -88,7 +88,7 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
         state.notes.append("On real processes, chaosctl varies only the file's faults, or else pauses and partitions.")
 
     runner = SweepRunner(state, workers_for(plan, results, options.dask, options.workers), results, display.progress)
-    with state.until_interrupted():
+    with runner.resumable():
         singles = _single_fault_jobs(runner, seconds) if is_simulated else []
         if seconds:
             seconds = max(seconds / 2, seconds - state.wall_s)

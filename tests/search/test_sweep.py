@@ -13,7 +13,6 @@ from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.document import as_document
-from chaosctl.search.sweep.log import SEEDS_FILE
 from chaosctl.search.sweep.runner import keep_failures, sweep
 from chaosctl.support.errors import ExitCode, RunError
 from tests.conftest import text_of
@@ -63,6 +62,11 @@ def run_sweep(experiment, options, workers, results):
     return sweep(experiment, options, workers, results, lambda _state: None)
 
 
+def interrupt_sweep(experiment, results, after=3):
+    """Start a sweep of four passing seeds, and interrupt it after this many new ones."""
+    run_sweep(experiment, SweepOptions(count=4), InlinePool(passed, interrupted_after=after), results)
+
+
 def sweep_with(experiment, *results, swarm=False):
     """Return a sweep with these results."""
     return Sweep(experiment, SweepOptions(is_exploration=swarm), list(results))
@@ -86,41 +90,41 @@ def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
 
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])
 def test_changed_sweep_starts_again(change, failing_experiment, tmp_path, monkeypatch):
-    run_sweep(failing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path)
-    options = SweepOptions(count=3, is_exploration=change == "swarm")
+    interrupt_sweep(failing_experiment, tmp_path)
+    options = SweepOptions(count=4, is_exploration=change == "swarm")
     workers = InlinePool(passed)
     if change == "text":
         failing_experiment = failing_experiment.model_copy(update={"duration": 0.7})
     if change == "code":
         monkeypatch.setattr("chaosctl.search.sweep.log.source_digest", lambda: "other")
     assert run_sweep(failing_experiment, options, workers, tmp_path).resumed_count == 0
-    assert workers.seeds_run == [0, 1, 2]
+    assert workers.seeds_run == [0, 1, 2, 3]
 
 
-@pytest.mark.parametrize("other_duration", [0.7, None], ids=["another variant", "the same"])
-def test_a_parallel_sweep_adds_no_results_to_this_one(failing_experiment, tmp_path, other_duration):
-    options = SweepOptions(count=3)
-    other = failing_experiment.model_copy(update={"duration": other_duration or failing_experiment.duration})
-
-    def fail_after_the_other_sweep(seed):
-        if seed == 0:
-            run_sweep(other, options, InlinePool(passed), tmp_path)
-        return failed(seed, "agreement") if other_duration else passed(seed)
-
-    run_sweep(failing_experiment, options, InlinePool(fail_after_the_other_sweep), tmp_path)
-
-    resumed = run_sweep(other, options, InlinePool(passed), tmp_path)
-    assert (resumed.resumed_count, resumed.exit_code) == (3, ExitCode.PASSED)
+def test_a_sweep_that_has_ended_is_not_resumed(passing_experiment, tmp_path):
+    options = SweepOptions(count=4)
+    interrupt_sweep(passing_experiment, tmp_path)
+    run_sweep(passing_experiment, options, InlinePool(passed), tmp_path)
+    assert run_sweep(passing_experiment, options, InlinePool(passed), tmp_path).resumed_count == 0
 
 
-def test_truncated_line_is_run_again(failing_experiment, tmp_path):
-    run_sweep(failing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path)
-    path = tmp_path / failing_experiment.name / "sweep" / SEEDS_FILE
-    path.write_bytes(path.read_bytes()[:-7])
-    workers = InlinePool(passed)
-    assert len(run_sweep(failing_experiment, SweepOptions(count=3), workers, tmp_path).results) == 3
-    assert workers.seeds_run == [2]
-    assert run_sweep(failing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path).resumed_count == 3
+@pytest.mark.parametrize(
+    ("edits", "options"),
+    [({"duration": 0.7}, SweepOptions(count=4)), ({}, SweepOptions(count=2)), ({}, SweepOptions(4, 4))],
+)
+def test_another_sweep_leaves_the_log_of_an_interrupted_one_alone(passing_experiment, tmp_path, edits, options):
+    interrupt_sweep(passing_experiment, tmp_path)
+    other = run_sweep(passing_experiment.model_copy(update=edits), options, InlinePool(failed), tmp_path)
+    resumed = run_sweep(passing_experiment, SweepOptions(count=4), InlinePool(passed), tmp_path)
+    assert (other.resumed_count, resumed.resumed_count, resumed.exit_code) == (0, 3, ExitCode.PASSED)
+
+
+def test_truncated_line_does_not_spoil_the_next(failing_experiment, tmp_path):
+    interrupt_sweep(failing_experiment, tmp_path)
+    [log] = tmp_path.rglob("*.jsonl")
+    log.write_bytes(log.read_bytes()[:-7])
+    interrupt_sweep(failing_experiment, tmp_path, after=1)
+    assert run_sweep(failing_experiment, SweepOptions(count=4), InlinePool(passed), tmp_path).resumed_count == 3
 
 
 def test_until_fail_stops_at_the_first_failure(passing_experiment, tmp_path):
@@ -131,9 +135,6 @@ def test_until_fail_stops_at_the_first_failure(passing_experiment, tmp_path):
     workers = InlinePool(result_for)
     assert run_sweep(passing_experiment, options, workers, tmp_path).exit_code is ExitCode.REGRESSED
     assert workers.seeds_run == [0, 1, 2, 3, 4]
-    resumed = InlinePool(result_for)
-    assert run_sweep(passing_experiment, options, resumed, tmp_path).exit_code is ExitCode.REGRESSED
-    assert resumed.seeds_run == []
 
 
 def test_time_limit_ends_the_sweep(passing_experiment, tmp_path):
@@ -274,10 +275,9 @@ operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{val
 
 
 def test_a_real_system_runs_every_seed_again_because_its_program_may_have_changed(tmp_path):
-    experiment, options = load(SERVICE, catalogue()), SweepOptions(count=3)
-    run_sweep(experiment, options, InlinePool(passed), tmp_path)
-    with_new_bug = InlinePool(lambda seed: failed(seed, "linearizable"))
-    assert run_sweep(experiment, options, with_new_bug, tmp_path).exit_code is ExitCode.REGRESSED
+    experiment = load(SERVICE, catalogue())
+    interrupt_sweep(experiment, tmp_path)
+    assert run_sweep(experiment, SweepOptions(count=4), InlinePool(passed), tmp_path).resumed_count == 0
 
 
 @pytest.mark.parametrize(
@@ -296,13 +296,13 @@ def test_failures_of_a_real_system_bound_its_failure_rate(failures, runs, betwee
     ids=["truncated", "wrong type", "not UTF-8", "empty"],
 )
 def test_seed_of_a_damaged_line_runs_again(passing_experiment, tmp_path, damaged):
-    run_sweep(passing_experiment, SweepOptions(count=3), InlinePool(passed), tmp_path)
-    [log] = tmp_path.rglob(SEEDS_FILE)
-    first, _, last = log.read_bytes().splitlines()
+    interrupt_sweep(passing_experiment, tmp_path)
+    [log] = tmp_path.rglob("*.jsonl")
+    first, _, last = log.read_bytes().strip().splitlines()
     log.write_bytes(b"\n".join([first, damaged, last, b""]))
     workers = InlinePool(passed)
-    resumed = run_sweep(passing_experiment, SweepOptions(count=3), workers, tmp_path)
-    assert (workers.seeds_run, len(resumed.results)) == ([1], 3)
+    resumed = run_sweep(passing_experiment, SweepOptions(count=4), workers, tmp_path)
+    assert (workers.seeds_run, len(resumed.results)) == ([1, 3], 4)
 
 
 def test_a_quantile_that_an_unended_outage_may_raise_is_a_lower_bound(passing_experiment):
