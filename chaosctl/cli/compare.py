@@ -63,7 +63,6 @@ from chaosctl.search.compare.document import (
     as_document,
     as_range_document,
     describe_regressions,
-    exit_code_of_regressions,
 )
 from chaosctl.search.compare.loading import load_value, load_with_equal_timers
 from chaosctl.search.compare.range_search import RangeSearch, spec_of
@@ -120,7 +119,7 @@ def compare(
 
     Each experiment, broken variant or value becomes a column. If you repeat --vary, chaosctl runs every combination. A
     broken variant is expected to fail on at least one seed. With --command, the exit code is 1 if a later program fails
-    a check that the first one passed, or if its downtime or availability is significantly worse.
+    a check or threshold that the first one passed, or if its downtime or availability is significantly worse.
 
     With --vary KEY=LOW..HIGH, chaosctl chooses the values, and tells for which of them all thresholds and checks hold.
     The exit code is then 0 if any value holds.
@@ -130,7 +129,6 @@ def compare(
     if [as_json, as_markdown, as_csv].count(True) > 1:
         raise BadInput("choose one of --json, --markdown and --csv.")
     metrics = metrics or []
-    commands = commands or []
     vary = vary or []
     overrides = overrides or []
     broken_variants = broken.split(",") if broken else []
@@ -139,18 +137,12 @@ def compare(
     if commands and (len(commands) == 1 or has_several_systems or vary):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
-    resolve_all(find_experiment, experiments)
+    first_file, *_ = resolve_all(find_experiment, experiments)
     value_range = _only_range(vary, has_other_columns=has_several_systems)
     if value_range:  # Its first values stand for all when we choose the runtime.
         specs = [spec_of(experiments[0], value_range, number) for number in value_range.first_values()]
-    elif commands:
-        system = load_file(find_experiment(experiments[0]), catalogue(), overrides).system
-        specs = list_columns(experiments, (), (), commands, [system])
     else:
-        specs = list_columns(experiments, (), vary)
-        if broken_variants:
-            systems = [experiment.system for experiment in _valid_experiments(specs, overrides)]
-            specs = list_columns(experiments, broken_variants, vary, systems=systems)
+        specs = _list_specs(experiments, broken_variants, vary, commands or [], overrides)
 
     runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
     is_simulated = runtime == "simulation"
@@ -167,7 +159,8 @@ def compare(
         document = as_range_document(search, metrics)
         document["range"]["command"] = _command_for_nearest_failure(document, experiments[0], results)
     else:
-        comparison = Comparison(load_with_equal_timers(specs, overrides, simulate=is_simulated), seed_range, runtime)
+        columns = load_with_equal_timers(specs, overrides, simulate=is_simulated)
+        comparison = Comparison(columns, seed_range, runtime, is_of_versions=bool(commands))
         folder = create_folder(comparison, results)
         with _column_runner(comparison, folder, dask) as run_columns:
             run_columns()
@@ -177,15 +170,15 @@ def compare(
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
     if commands:
-        _judge_new_versions(document)
+        _print_regressions(comparison, document)
     _save_results(document, folder)
-    write_origin(folder, Origin.of(find_experiment(experiments[0]), overrides, *experiments[1:], runtime))
+    write_origin(folder, Origin.of(first_file, overrides, *experiments[1:], runtime))
 
     _print(comparison, document, details=details, as_json=as_json, as_csv=as_csv, as_markdown=as_markdown)
     if as_html:
         _write_html(comparison, document, folder)
     if in_github():
-        _report_to_github(document, find_experiment(experiments[0]))
+        _report_to_github(document, first_file)
     raise typer.Exit(document["exit_code"])
 
 
@@ -204,6 +197,23 @@ def _only_range(varied: Sequence[str], *, has_other_columns: bool) -> ValueRange
         problem = "a range needs one experiment, without --broken or another --vary"
         raise BadInput(f"--vary {values.key}: {problem}. Choose the other settings with --set.")
     return values
+
+
+def _list_specs(
+    experiments: Sequence[str],
+    broken: Sequence[str],
+    varied: Sequence[str],
+    commands: Sequence[str],
+    overrides: Sequence[str],
+) -> list[ColumnSpec]:
+    """Return the columns that the options list. A file need be valid only with its overrides and varied values."""
+    systems = []
+    if commands:
+        systems = [load_file(find_experiment(experiments[0]), catalogue(), overrides).system]
+    elif broken:
+        variants = list_columns(experiments, (), varied)
+        systems = [experiment.system for experiment in _valid_experiments(variants, overrides)]
+    return list_columns(experiments, broken, varied, commands, systems)
 
 
 def _choose_runtime(
@@ -275,14 +285,6 @@ def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
     return {label_text(column.label): first_paragraph(column.experiment.description) for column in described}
 
 
-def _judge_new_versions(document: CompareDocument) -> None:
-    """For --command: print what got worse, and let only that decide the exit code."""
-    regressions = describe_regressions(document)
-    for sentence in regressions:
-        typer.echo(f"worse: {sentence}", err=True)
-    document["exit_code"] = int(exit_code_of_regressions(document, regressions))
-
-
 def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
     """Return a command that repeats one run of the range that did not pass, or "" if there is none.
 
@@ -326,6 +328,11 @@ def _print(
         width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
         typer.echo(_render(document, stdout_symbols(), width, details=details))
         typer.echo(document["folder"])
+
+
+def _print_regressions(comparison: Comparison, document: CompareDocument) -> None:
+    for sentence in describe_regressions(comparison, document):
+        typer.echo(f"worse: {sentence}", err=True)
 
 
 def _print_csv(comparison: Comparison, document: CompareDocument) -> None:

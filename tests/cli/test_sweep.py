@@ -33,16 +33,16 @@ def run_sweep(*arguments, **options):
 @pytest.mark.conformance
 def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     process = subprocess.Popen(
-        [*SWEEP_COMMAND, "--seeds", "5000", "--json"],
+        [*SWEEP_COMMAND, "--seeds", "60", "--json"],
         cwd=tmp_path,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
         start_new_session=True,
     )
-    log = tmp_path / "results" / "paxos-lossy" / "sweep" / "seeds.jsonl"
+    folder = tmp_path / "results" / "paxos-lossy" / "sweep"
     min_finished_seeds = 4
-    wait_until(lambda: log.exists() and log.read_bytes().count(b"\n") > min_finished_seeds)
+    wait_until(lambda: any(log.read_bytes().count(b"\n") > min_finished_seeds for log in folder.glob("*.jsonl")))
 
     os.killpg(process.pid, signal.SIGINT)
     stdout, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
@@ -53,12 +53,10 @@ def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     assert interrupted["seeds"] >= min_finished_seeds
     wait_until(lambda: not list_processes_in(process.pid))  # The fork server exits a moment later.
 
-    new_seeds = 3
-    max_gaps = 3  # Workers finish out of order, so the interrupted sweep may have skipped some seeds.
-    resumed = json.loads(run_sweep("--seeds", str(interrupted["seeds"] + new_seeds), "--json", cwd=tmp_path).stdout)
+    resumed = json.loads(run_sweep("--seeds", "60", "--json", cwd=tmp_path).stdout)
 
-    assert resumed["seeds"] - resumed["earlier"] <= new_seeds + max_gaps
-    assert resumed["earlier"] > 0
+    assert resumed["seeds"] == 60
+    assert resumed["earlier"] >= min_finished_seeds
     assert not resumed["is_interrupted"]
 
 

@@ -66,8 +66,8 @@ VERDICT_AND_LABEL = {
 }
 """For each exit code, the verdict whose sign the headline shows, and its words."""
 
-RANGE_LABELS = {ExitCode.PASSED: "RANGE FOUND", ExitCode.REGRESSED: "NO VALUE HOLDS"}
-"""The words of the headline for `--vary KEY=LOW..HIGH`, which expects no verdict and so cannot be "as expected"."""
+RANGE_LABELS = {(ExitCode.PASSED, True): "RANGE FOUND", (ExitCode.REGRESSED, False): "NO VALUE HOLDS"}
+"""The words of the headline for `--vary KEY=LOW..HIGH`, by the exit code and whether any value holds."""
 
 MAX_NAMED_EXPERIMENTS = 3
 """With more experiments than this, the headline only counts them. The columns still name them all."""
@@ -151,7 +151,7 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
     column_count = len(document["columns"])
     if "range" in document:
-        label = RANGE_LABELS.get(ExitCode(document["exit_code"]), label)
+        label = RANGE_LABELS.get((ExitCode(document["exit_code"]), bool(document["range"]["holds"])), label)
         experiments = f"{column_count} {plural(column_count, 'value')} in {names[0]}"
     elif len(names) > MAX_NAMED_EXPERIMENTS:
         experiments = f"{len(names)} experiments"
@@ -193,6 +193,7 @@ def opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[
 
 def column_notes(document: CompareDocument) -> Iterator[str]:
     """Yield notes for each column: every verdict other than pass, faults that missed, disturbed runs and crashes."""
+    yield from map(printable, document.get("unexcused", ()))
     for column in document["columns"]:
         label = printable(label_text(column["label"]))
         for verdict, example in column["why"].items():

@@ -34,6 +34,7 @@ from chaosctl.reports.wording.formatting import (
     with_uncertainty,
 )
 from chaosctl.reports.wording.symbols import Symbols
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import align_table, plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
@@ -88,7 +89,8 @@ def summary(document: SweepDocument) -> Iterator[str]:
     else:
         yield failures
 
-    if not document["failed"]:
+    yield from map(printable, document.get("unexcused", ()))
+    if not document["failed"] or document["exit_code"] == ExitCode.UNKNOWN:
         yield from (f"No verdict: {printable(reason)}." for reason in document["unknown_reasons"])
     if document["is_interrupted"]:
         can_resume = document["runtime"] == "simulation"

@@ -65,6 +65,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "rate_below": state.rate_bound(),
         "rate_between": state.rate_interval(),
         "unknown_reasons": state.unknown_reasons(),
+        "unexcused": state.gate.unexcused_texts(state.as_runs(), state.experiment),
         "groups": [_failure_group(name, group, failure_folders) for name, group in state.failure_groups().items()],
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
         "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),

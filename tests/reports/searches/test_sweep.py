@@ -28,6 +28,7 @@ ALL_PASSED = {
     "failed": 0,
     "rate_below": 0.001497,
     "rate_between": None,
+    "exit_code": 0,
     "unknown_reasons": [],
     "groups": [],
     "unknown": [],

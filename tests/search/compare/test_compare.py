@@ -136,7 +136,8 @@ def test_a_longer_downtime_is_a_regression_unless_chance_or_the_bounds_explain_i
     for result in old:
         result.upper_bounds = {"downtime/all": 0.3}
     new = [make_result(seed, downtime__all=seconds) for seed, seconds in enumerate(new_s)]
-    regressions = describe_regressions(as_document(comparison_of(old, new)))
+    comparison = comparison_of(old, new)
+    regressions = describe_regressions(comparison, as_document(comparison))
     assert [text.endswith("downtime rose by 0.50 s") for text in regressions] == [True] * is_worse
 
 

@@ -1,0 +1,152 @@
+"""No command with many runs is greener than `run` on those runs, apart from the documented exceptions.
+
+The tests draw the results of two checks and two thresholds, and let the judge of `run` give each its exit code.
+"""
+
+import json
+from dataclasses import replace
+from functools import cache
+from itertools import chain
+from pathlib import Path
+from typing import NamedTuple
+from unittest.mock import patch
+
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+from msgspec import structs
+from typer.testing import CliRunner
+
+from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
+from chaosctl.analysis.verdict import decide
+from chaosctl.cli.app import app
+from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job
+from chaosctl.search.compare.document import as_document
+from chaosctl.search.compare.range_search import RangeSearch
+from chaosctl.search.compare.value_range import ValueRange
+from chaosctl.search.pool.local import Pool
+from chaosctl.search.sweep.document import as_document as sweep_document
+from chaosctl.support.errors import RunError
+from tests.conftest import plan_of
+from tests.search.compare.comparisons import label
+
+FILE = """name = "gate"
+duration = "300ms"
+grace = "200ms"
+system.pattern = "single"
+workload.rate = 30
+expect.thresholds = ["lost-writes <= 5", "lost-writes >= 1"]
+"""
+EXPECTATIONS = {"pass": "", "fail": 'expect.verdict = "fail"\nexpect.violates = ["linearizable"]'}
+
+
+class Drawn(NamedTuple):
+    """The results of the check that may be expected to fail, of another check, and of the two thresholds."""
+
+    bug: str = "pass"
+    other: str = "pass"
+    limit: str = "pass"
+    demand: str = "pass"
+
+    @property
+    def failed(self):
+        return {goal for goal, result in self._asdict().items() if result == "fail"}
+
+
+RESULTS = st.sampled_from(["pass"] * 5 + ["fail", "unknown"])
+RUNS = st.builds(Drawn, st.sampled_from(["pass", "fail", "unknown"]), RESULTS, RESULTS, RESULTS)
+COLUMNS = st.lists(st.lists(RUNS, min_size=2, max_size=2), min_size=2, max_size=2)
+COMMANDS = ("sweep", "compare", "versions", "range")
+
+
+@cache
+def real_run(expected):
+    return simulate_to_verdict(plan_of(FILE + EXPECTATIONS[expected], 0), None)
+
+
+@cache
+def judged(drawn, expected):
+    run = real_run(expected)
+    checks = {"linearizable": CheckResult(Verdict(drawn.bug), "So."), "other": CheckResult(Verdict(drawn.other), "So.")}
+    thresholds = [
+        ThresholdResult(metric="lost-writes", result=Verdict(drawn.limit), max=5, value=9, why="So."),
+        ThresholdResult(metric="lost-writes", result=Verdict(drawn.demand), min=1, value=0, why="So."),
+    ]
+    with patch.multiple(decide, judge_checks=lambda *_: checks, judge_thresholds=lambda *_: thresholds):
+        return structs.replace(run, verdict=decide.judge(run.recording, run.plan.experiment.expect, [], run.metrics))
+
+
+def column_of(runs, expected, name=""):
+    column = Column(label(name), (), real_run(expected).plan.experiment)
+    column.results = {seed: ColumnResult.of_run(seed, judged(drawn, expected)) for seed, drawn in enumerate(runs)}
+    return column
+
+
+def exit_code_of(command, columns):
+    comparison = Comparison(columns, range(2), "simulation", is_of_versions=command == "versions")
+    if command == "range":
+        return RangeSearch(ValueRange.parse("seed=0..1"), comparison, None, dict(enumerate(columns))).exit_code
+    if command == "sweep":
+        first, second = (column.as_sweep() for column in columns)
+        return replace(first, results=first.results + second.results).exit_code
+    return comparison.exit_code
+
+
+@settings(max_examples=100, deadline=None)
+@given(columns=COLUMNS, expected=st.sampled_from(list(EXPECTATIONS)))
+@example(columns=[[Drawn("fail")] * 2, [Drawn("fail", limit="fail")] * 2], expected="fail")
+@example(columns=[[Drawn("fail")] * 2, [Drawn(other="fail")] * 2], expected="fail")
+@example(columns=[[Drawn("fail")] * 2, [Drawn(demand="fail"), Drawn()]], expected="fail")
+@example(columns=[[Drawn("fail", limit="unknown")] * 2] * 2, expected="fail")
+@example(columns=[[Drawn()] * 2] * 2, expected="fail")
+@example(columns=[[Drawn(demand="fail")] * 2, [Drawn(limit="fail")] * 2], expected="pass")
+def test_commands_agree_with_run(columns, expected):
+    codes = {drawn: judged(drawn, expected).exit_code for drawn in chain(*columns)}
+    rejected = [drawn for drawn, code in codes.items() if code == 1]
+    tolerated = {"versions": columns[0][0].failed | columns[0][1].failed, "range": set(Drawn._fields)}
+    filled = [column_of(runs, expected) for runs in columns]
+    for command in COMMANDS:
+        excused = set(tolerated.get(command, ()))
+        is_excused = True
+        if expected == "fail":
+            with_bug = [drawn for drawn in codes if drawn.bug == "fail"]
+            is_excused = any(drawn.failed - excused <= {"bug", "other"} and codes[drawn] != 4 for drawn in with_bug)
+            excused |= {"bug", "demand"}
+            excused |= {"other" for drawn in with_bug if drawn.other == "fail"}
+
+        code = exit_code_of(command, filled)
+        if set(codes.values()) == {4}:
+            assert code == 4, command
+        elif any(drawn.failed - excused for drawn in rejected):
+            assert code == 1, command
+        elif not is_excused or (command == "range" and [Drawn()] * 2 not in columns):
+            assert code in (1, 4), command
+        elif 4 in codes.values():
+            assert code in (0, 4), command
+        else:
+            assert code == 0, command
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("expected", EXPECTATIONS)
+def test_a_run_error_is_never_forgiven(command, expected):
+    columns = [column_of([Drawn(expected)] * 2, expected) for _ in range(2)]
+    columns[0].results[1] = ColumnResult.of_error(1, RunError("n1 did not start"))
+    assert exit_code_of(command, columns) == 3
+
+
+def test_documents_name_the_limit_and_the_seed_that_an_expected_failure_does_not_excuse():
+    good = column_of([Drawn("fail")] * 2, "fail", "good")
+    bad = column_of([Drawn("fail"), Drawn("fail", limit="fail")], "fail", "bad")
+    text = 'Not expected: { metric = "lost-writes", max = 5.0 } failed in 1 run, first seed 1.'
+    assert sweep_document(bad.as_sweep(), {})["unexcused"] == [text]
+    assert as_document(Comparison([good, bad], range(2), "simulation"))["unexcused"] == [f"bad: {text}"]
+
+
+@pytest.mark.parametrize("option", ["--vary", "--set"])
+def test_a_compared_file_need_be_valid_only_with_its_overrides(option, monkeypatch):
+    monkeypatch.setattr(Pool, "run", lambda _pool, jobs: ((job, simulate_job(job)) for job in jobs))
+    Path("e.toml").write_text(FILE + 'faults = [{ kind = "pause", target = "n1", at = "400ms" }]')
+    result = CliRunner().invoke(app, ["compare", "e.toml", option, "duration=500ms", "--seeds", "1", "--json"])
+    assert json.loads(result.stdout)["seeds"] == 1
