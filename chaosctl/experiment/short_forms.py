@@ -17,7 +17,17 @@ from chaosctl.node.pattern import Pattern, Placement
 
 # Thresholds.
 
-THRESHOLD_SYNTAX = r"^\s*([^<>=!\s]+)\s*(<=|>=|==|<|>)\s*(-?[0-9.]+\s*[a-z%]*)\s*$"
+PHASES_BY_WORD = {"before": "before", "during": "faults", "after": "after"}
+SIDES_BY_WORD = {"majority": "majority", "minority": "minority", "larger": "majority", "smaller": "minority"}
+
+THRESHOLD_SYNTAX = (
+    r"^\s*([^<>=!\s]+)\s*(<=|>=|==|<|>)\s*(-?[0-9.]+(?:\s*[a-z%/]+)?)"
+    r"(?:\s+for\s+(\S+))?"
+    rf"(?:\s+on\s+the\s+({'|'.join(SIDES_BY_WORD)})\s+side|\s+on\s+(\S+))?"
+    r"(?:\s+in\s+(\S+))?"
+    rf"(?:\s+({'|'.join(PHASES_BY_WORD)})\s+faults)?\s*$"
+)
+"""A comparison, and then its scope in the words of a report. The groups have no names, because JSON Schema uses it."""
 
 KEYS_BY_OPERATOR = {"<": ("max",), "<=": ("max",), ">": ("min",), ">=": ("min",), "==": ("min", "max")}
 
@@ -34,11 +44,19 @@ def write_out_thresholds(data: TomlTable) -> None:
         return
     for number, text in enumerate(thresholds):
         if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text)):
-            thresholds[number] = _threshold_table(*parts.groups())
+            thresholds[number] = _threshold_table(parts)
 
 
-def _threshold_table(metric: str, operator: str, bound: str) -> TomlTable:
-    table: TomlTable = {"metric": metric}
+def _threshold_table(parts: re.Match[str]) -> TomlTable:
+    metric, operator, bound, operation, side, node, region, phase = parts.groups()
+    keys = {
+        "metric": metric,
+        "phase": PHASES_BY_WORD.get(phase),
+        "side": SIDES_BY_WORD.get(side, node),
+        "region": region,
+        "f": operation,
+    }
+    table: TomlTable = {key: value for key, value in keys.items() if value}
     for key in KEYS_BY_OPERATOR[operator]:
         try:
             table[key] = BareNumber(bound)

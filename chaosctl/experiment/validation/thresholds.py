@@ -12,6 +12,7 @@ Each `_error` function returns the message for one key, or None. It also returns
 that already has an error, because a second message would only mislead.
 """
 
+import re
 from collections.abc import Collection
 
 from chaosctl.experiment.catalogue import Catalogue
@@ -25,9 +26,11 @@ from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import TomlTable, parse_duration, parse_share, short_toml_text
 
 SELECTOR_HINT = (
-    "A table selects a phase, a side or an operation: "
-    '{ metric = "availability", phase = "faults", side = "majority", f = "write", min = "90%" }.'
+    "An operation, a side or a phase follows the bound, in this order: "
+    '"availability >= 90% for write on the majority side during faults".'
 )
+
+RATE = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*/s\s*")
 
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}
 """The units of time that a metric can have. The bounds of such a metric may be written as durations."""
@@ -94,7 +97,7 @@ def _phase_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]
     phase = threshold.phase
     faults = scope.experiment.faults
     if phase != "all" and "phase" not in dimensions:
-        return f"{threshold.metric} has no phases. Remove this key."
+        return f"{threshold.metric} has no phases. Remove the phase."
     if scope.diagnostics.has_error_at("faults"):
         return None
     if phase in ("faults", "after") and not faults:
@@ -236,9 +239,12 @@ def _in_unit(bound: object, metric: str, unit: str) -> object:
         return _as_share(bound, metric)
     if not isinstance(bound, str):
         return bound
+    if unit == "1/s":
+        if rate := RATE.fullmatch(bound):
+            return float(rate[1])
+        raise ValueError(f'{metric} is a rate per second. Write a number or "100/s", not {short_toml_text(bound)}.')
     if unit not in UNITS_PER_SECOND:
-        kind = "a rate per second" if unit == "1/s" else f"a number of {unit}"
-        raise ValueError(f"{metric} is {kind}. Write a number, not {short_toml_text(bound)}.")
+        raise ValueError(f"{metric} is a number of {unit}. Write a number, not {short_toml_text(bound)}.")
     return round(parse_duration(bound) * UNITS_PER_SECOND[unit], 9)  # Removes floating-point noise.
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import toml_text
+from chaosctl.reports.wording.formatting import PHASE_LABELS, format_limit, slice_label
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 
@@ -45,6 +46,8 @@ def test_bound_is_converted_to_the_metrics_unit(metric, bound, number):
         ("availability", "50ms", "availability is a share"),
         ("availability", -0.1, "availability is a share"),
         ("latency-p95", "95%", "must be a duration"),
+        ("throughput", "5/m", "throughput is a rate"),
+        ("lost-writes", "5/s", "lost-writes is a number"),
         ("lost-writes", "5s", "lost-writes is a number of writes"),
     ],
 )
@@ -75,3 +78,38 @@ def test_a_fault_at_zero_seconds_leaves_no_phase_before():
     overrides = ["faults[0].at=0s", 'expect.thresholds=[{ metric = "availability", phase = "before", min = 0.5 }]']
     with pytest.raises(BadInput, match="starts at time 0"):
         load(RAFT, catalogue(), overrides=overrides)
+
+
+def load_text(threshold):
+    overrides = [
+        'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }]',
+        'network.regions={ us = ["n1"], eu = ["n2", "n3"] }',
+        f'expect.thresholds=["{threshold}"]',
+    ]
+    return load(RAFT, catalogue(), overrides=overrides).expect.thresholds[0].model_dump(exclude_defaults=True)
+
+
+@pytest.mark.parametrize("phase", ["before", "faults", "after"])
+@pytest.mark.parametrize("metric", ["availability", "convergence-time", "latency-p99", "throughput", "lost-writes"])
+def test_bound_and_phase_can_be_written_as_reports_print_them(metric, phase):
+    text = f"{metric} >= {format_limit(0.5, catalogue().metric_unit(metric))} {PHASE_LABELS[phase]}"
+    assert load_text(text) == {"metric": metric, "phase": phase, "min": 0.5}
+
+
+@pytest.mark.parametrize(
+    ("words", "keys"),
+    [
+        (f"for write on the {slice_label('majority', has_quorum=True)}", {"f": "write", "side": "majority"}),
+        (f"on the {slice_label('minority', has_quorum=False)}", {"side": "minority"}),
+        ("on n2 after faults", {"side": "n2", "phase": "after"}),
+        ("in eu", {"region": "eu"}),
+    ],
+)
+def test_scope_can_be_written_as_reports_print_it(words, keys):
+    assert load_text(f"availability >= 1 {words}") == {"metric": "availability", "min": 1, **keys}
+
+
+@pytest.mark.parametrize("words", ["during", "during fault", "after faults before faults", "for wirte", "on n9"])
+def test_no_word_of_a_text_is_ignored(words):
+    with pytest.raises(BadInput):
+        load_text(f"availability >= 1 {words}")
