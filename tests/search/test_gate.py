@@ -93,6 +93,7 @@ def exit_code_of(command, columns):
     return comparison.exit_code
 
 
+@pytest.mark.thorough
 @settings(max_examples=100, deadline=None)
 @given(columns=COLUMNS, expected=st.sampled_from(list(EXPECTATIONS)))
 @example(columns=[[Drawn("fail")] * 2, [Drawn("fail", limit="fail")] * 2], expected="fail")

@@ -38,7 +38,7 @@ from chaosctl.analysis.metrics.metric import (
     counts_by_phase,
     shares_by_phase,
 )
-from chaosctl.analysis.metrics.needs import AnyOf
+from chaosctl.analysis.metrics.needs import NO_EMBEDDED_BROKER, READS, WRITES, AnyOf
 
 WORKLOADS_WITH_FINAL_READS = tuple(COMPARE_BY_WORKLOAD)
 
@@ -80,7 +80,11 @@ class LostWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(workloads=(*WORKLOADS_WITH_FINAL_READS, "application"), events=("message_acknowledged",)),)
+    needs = (
+        AnyOf(workloads=(*WORKLOADS_WITH_FINAL_READS, "application"), events=("message_acknowledged",)),
+        WRITES,
+        NO_EMBEDDED_BROKER,
+    )
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no final read was answered."""
@@ -104,7 +108,7 @@ class StaleReads:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side")
-    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS),)
+    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS), READS)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
@@ -129,7 +133,7 @@ class Siblings:
     unit: ClassVar[str] = "values"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(workloads=("key-value",)),)
+    needs = (AnyOf(workloads=("key-value",)), READS, WRITES)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the highest number for each phase in which a read returned a value."""
@@ -158,7 +162,7 @@ class ConflictingWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
-    needs = (AnyOf(workloads=("account",)),)
+    needs = (AnyOf(workloads=("account",)), WRITES)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no entry was acknowledged."""

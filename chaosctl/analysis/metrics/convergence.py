@@ -33,7 +33,7 @@ from chaosctl.analysis.metrics.metric import (
     longest_duration,
     longest_part_s,
 )
-from chaosctl.analysis.metrics.needs import AnyOf
+from chaosctl.analysis.metrics.needs import READS, WRITES, AnyOf
 from chaosctl.analysis.metrics.transfers import transfers_of
 from chaosctl.support.units import END_OF_TIME
 
@@ -60,7 +60,7 @@ class ConvergenceTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)),)
+    needs = (AnyOf(workloads=WORKLOADS_WITH_CONCURRENT_READS, events=("prepared",)), READS, WRITES)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time per phase; nothing if no write could be observed."""

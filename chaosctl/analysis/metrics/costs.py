@@ -14,7 +14,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Observed
-from chaosctl.analysis.metrics.needs import ELECTION_MESSAGES, MESSAGES, PATTERN
+from chaosctl.analysis.metrics.needs import CLIENTS, ELECTION_MESSAGES, MESSAGES, PATTERN
 
 
 class MessagesPerOperation:
@@ -23,7 +23,7 @@ class MessagesPerOperation:
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (MESSAGES,)
+    needs = (MESSAGES, CLIENTS)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing without a message log."""
@@ -37,7 +37,7 @@ class SyncsPerOperation:
     unit: ClassVar[str] = "syncs"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (PATTERN,)
+    needs = (PATTERN, CLIENTS)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""

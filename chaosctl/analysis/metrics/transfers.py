@@ -27,7 +27,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.transactions import transactions_of, transfer_id_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, ShareSample, shares_by_phase
-from chaosctl.analysis.metrics.needs import AnyOf
+from chaosctl.analysis.metrics.needs import AUDITS, AnyOf
 
 
 class FracturedReads:
@@ -41,7 +41,7 @@ class FracturedReads:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(events=("prepared",)),)
+    needs = (AnyOf(events=("prepared",)), AUDITS)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""
@@ -60,7 +60,7 @@ class DirtyReads:
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
-    needs = (AnyOf(events=("prepared",)),)
+    needs = (AnyOf(events=("prepared",)), AUDITS)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""

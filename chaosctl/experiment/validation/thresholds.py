@@ -125,12 +125,11 @@ def _operation_error(scope: Scope, threshold: Threshold, dimensions: Collection[
     is_known = scope.operations is not None and operation in scope.operations
     if not is_known or scope.workload is None or scope.diagnostics.has_error_at("workload"):
         return None  # Another check reports these.
+    if scope.sends(operation):
+        return None
     if workload.script:
-        if not any(step.f == operation for step in workload.script):
-            return f'the script has no "{operation}".'
-    elif not scope.catalogue.workload_sends(scope.workload, workload.options, operation):
-        return f'with these workload.options, "{operation}" is not part of the load.'
-    return None
+        return f'the script has no "{operation}".'
+    return f'with these workload.options, "{operation}" is not part of the load.'
 
 
 def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str | None:

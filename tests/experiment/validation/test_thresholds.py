@@ -83,6 +83,7 @@ def test_a_fault_at_zero_seconds_leaves_no_phase_before():
 def load_text(threshold):
     overrides = [
         'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }]',
+        'network.round_trips={ us.eu = "10ms" }',
         'network.regions={ us = ["n1"], eu = ["n2", "n3"] }',
         f'expect.thresholds=["{threshold}"]',
     ]
@@ -113,3 +114,43 @@ def test_scope_can_be_written_as_reports_print_it(words, keys):
 def test_no_word_of_a_text_is_ignored(words):
     with pytest.raises(BadInput):
         load_text(f"availability >= 1 {words}")
+
+
+NODE = 'system.command = ["./node"]\nworkload.kind = "echo"'
+ELECTION = """[system.service]
+start = ["./node", "{listen:80}"]
+ready = "http://{listen:80}/"
+leader = { get = "/role", success = { role = "primary" } }"""
+
+
+@pytest.mark.parametrize(
+    ("metric", "system"), [("lost-writes", NODE), ("convergence-time", NODE), ("availability", ELECTION)]
+)
+def test_metric_that_a_program_never_has_is_rejected_and_not_suggested(metric, system):
+    with pytest.raises(BadInput, match=f"{metric} cannot be measured"):
+        load(f'expect.thresholds = ["{metric} >= 0"]\n{system}', catalogue())
+    with pytest.raises(BadInput, match="unknown metric") as error:
+        load(f'expect.thresholds = ["{metric[:-1]} >= 0"]\n{system}', catalogue())
+    assert metric not in str(error.value)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("pattern", "options"),
+    [
+        ("paxos", ""),
+        ("multi-paxos", ""),
+        ("outbox", "audits = 0"),
+        ("eventual", "reads = 0"),
+        ("eventual", "reads = 1"),
+        ("split-brain", "reads = 0"),
+    ],
+)
+def test_threshold_loads_exactly_if_a_run_measures_its_metric(pattern, options, simulate):
+    text = f'name = "x"\nduration = "1s"\nsystem.pattern = "{pattern}"\n'
+    text += f"workload = {{ rate = 20, options = {{ {options} }} }}\n"
+    metrics = list(catalogue().dimensions_by_metric())
+    with pytest.raises(BadInput) as error:
+        load(f"{text}expect.thresholds = {[f'{name} >= 0' for name in metrics]}", catalogue())
+    rejected = {diagnostic.what.split()[0] for diagnostic in error.value.diagnostics}
+    assert set(metrics) - rejected == set(simulate(text, seed=1).finished.metrics)
