@@ -93,6 +93,17 @@ def exit_code_of(command, columns):
     return comparison.exit_code
 
 
+def shows_bug(drawn, tolerated):
+    is_decided = judged(drawn, "fail").exit_code != 4
+    return is_decided and drawn.bug == "fail" and drawn.failed - tolerated <= {"bug", "other"}
+
+
+def symptoms_of_bug(runs):
+    if any(drawn.bug == drawn.other == "fail" for drawn in runs):
+        return {"bug", "demand", "other"}
+    return {"bug", "demand"}
+
+
 @pytest.mark.thorough
 @settings(max_examples=100, deadline=None)
 @given(columns=COLUMNS, expected=st.sampled_from(list(EXPECTATIONS)))
@@ -111,10 +122,8 @@ def test_commands_agree_with_run(columns, expected):
         excused = set(tolerated.get(command, ()))
         is_excused = True
         if expected == "fail":
-            with_bug = [drawn for drawn in codes if drawn.bug == "fail"]
-            is_excused = any(drawn.failed - excused <= {"bug", "other"} and codes[drawn] != 4 for drawn in with_bug)
-            excused |= {"bug", "demand"}
-            excused |= {"other" for drawn in with_bug if drawn.other == "fail"}
+            is_excused = any(shows_bug(drawn, excused) for drawn in codes)
+            excused |= symptoms_of_bug(codes)
 
         code = exit_code_of(command, filled)
         if set(codes.values()) == {4}:
