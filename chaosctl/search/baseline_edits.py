@@ -4,15 +4,19 @@ The code, `[system]` and `[expect]` may have changed. All other keys are the *co
 network and workload. Under other conditions the numbers say nothing about the system, so the result is unknown.
 """
 
+import tomllib
 from collections.abc import Iterator
 from itertools import zip_longest
 from typing import Any
 
 from chaosctl.analysis.history.files.search_documents import BaselineEdit
-from chaosctl.experiment.toml.dump import as_written
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 from chaosctl.runner.plan import Plan
+from chaosctl.support.masking import mask
+from chaosctl.support.user_code import UserCode
 
 IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
 """Keys of an experiment that do not affect a baseline's runs."""
@@ -22,6 +26,8 @@ COMPARABLE_KEYS = ("system", "expect")
 
 LOAD_KEYS = (("workload", "kind"), ("workload", "rate"))
 """The keys that change the conditions even if only their default has changed, because clients send other operations."""
+
+OTHER_CONDITIONS = "The baseline was measured under other conditions."
 
 
 def edits_between(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
@@ -34,12 +40,27 @@ def edits_between(before: Plan, now: Plan) -> Iterator[BaselineEdit]:
             continue
         # A new default is a consequence of the new system: longer timeouts bring a longer grace period.
         is_new_default = path not in edited
-        yield BaselineEdit(
-            key=f"the default of {path_text(path)}" if is_new_default else path_text(path),
-            before="" if old is None else toml_text(old),
-            now="" if new is None else toml_text(new),
-            is_comparable=table in COMPARABLE_KEYS or (is_new_default and path not in LOAD_KEYS),
-        )
+        key = f"the default of {path_text(path)}" if is_new_default else path_text(path)
+        yield _edit(key, old, new, is_comparable=table in COMPARABLE_KEYS or (is_new_default and path not in LOAD_KEYS))
+
+
+def conditions_of(experiment: Experiment) -> TomlTable:
+    """Return the conditions as TOML data. A real baseline keeps only these, as `[system]` may hold secrets."""
+    left_out = (*IGNORED_KEYS, *COMPARABLE_KEYS, "generated")
+    data = tomllib.loads(dump(experiment.with_code(UserCode())))
+    return {key: mask(value) for key, value in data.items() if key not in left_out}
+
+
+def edited_conditions(before: TomlTable, now: Experiment) -> list[BaselineEdit]:
+    """Return how an experiment differs from an earlier result of `conditions_of`."""
+    changed = _changed_values(before, conditions_of(now))
+    return [_edit(path_text(path), old, new, is_comparable=False) for path, old, new in changed]
+
+
+def _edit(key: str, old: Any, new: Any, *, is_comparable: bool) -> BaselineEdit:
+    before = "" if old is None else toml_text(old)
+    now = "" if new is None else toml_text(new)
+    return BaselineEdit(key=key, before=before, now=now, is_comparable=is_comparable)
 
 
 def _with_defaults(plan: Plan) -> TomlTable:

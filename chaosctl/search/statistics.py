@@ -8,8 +8,9 @@ Sweeps use the two `failure_rate` functions to say how often a system fails.
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
+from itertools import combinations
 from statistics import NormalDist, median
 
 from chaosctl.node.seeds import random_stream
@@ -86,6 +87,18 @@ def signed_rank_p_value(differences: Iterable[float]) -> float:
     if len(ranks) > MAX_EXACT_PAIRS:
         return _approximate_chance_of_sum(ranks, at_least=observed)
     return _exact_chance_of_sum(ranks, at_least=observed)
+
+
+def rank_sum_p_value(higher: Sequence[float], lower: Sequence[float]) -> float:
+    """Return the exact one-sided p-value for one unpaired sample being higher than another (Wilcoxon, 1945).
+
+    It tries every way to split the values into two such samples, so each should have at most ten.
+    """
+    values = sorted([*higher, *lower])
+    rank_of = {value: bisect_left(values, value) + bisect_right(values, value) for value in values}
+    observed = sum(rank_of[value] for value in higher)
+    splits = combinations([rank_of[value] for value in values], len(higher))
+    return sum(sum(ranks) >= observed for ranks in splits) / math.comb(len(values), len(higher))
 
 
 def _exact_chance_of_sum(ranks: list[int], at_least: int) -> float:

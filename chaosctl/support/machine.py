@@ -1,4 +1,4 @@
-"""How much CPU and memory chaosctl may use.
+"""How much CPU and memory chaosctl may use, and how fast the disk is.
 
 A container sees all cores and all memory of its host. Its limits, as from `docker run --cpus 2 --memory 4g`, are in the
 files of its cgroup. Versions 2 and 1 of cgroups name them differently.
@@ -6,12 +6,16 @@ files of its cgroup. Versions 2 and 1 of cgroups name them differently.
 
 import math
 import os
+import tempfile
+import time
 from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
 CGROUP = Path("/sys/fs/cgroup")
+
+FSYNC_PROBES = 9
 
 
 def core_count() -> int:
@@ -33,6 +37,18 @@ def available_bytes() -> int:
             cached = counters.get("inactive_file", 0)  # Cached files count as used, but give way.
             return min(available, int(limit) - int(used) + int(cached))
     return available
+
+
+def measure_fsync_s(folder: Path) -> float:
+    """Return the median time of a small durable write in a folder."""
+    times_s = []
+    with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
+        for _ in range(FSYNC_PROBES):
+            start_s = time.monotonic()
+            file.write(b"probe")
+            os.fsync(file.fileno())
+            times_s.append(time.monotonic() - start_s)
+    return sorted(times_s)[FSYNC_PROBES // 2]
 
 
 def _words(*file_names: str) -> list[str]:

@@ -32,6 +32,7 @@ PRINTED_BY = COMMAND_FILES | {
     "experiment/toml/overrides.py": "run validate sweep explore compare",
     "experiment/maelstrom.py": "test",
     "experiment/nemeses.py": "test",
+    "cli/baselines.py": "run",
     "reports/searches/baseline_text.py": "run report",
     "reports/searches/compare_answer.py": "compare",
     "reports/searches/compare_text.py": "compare",

@@ -16,18 +16,23 @@ from typer.testing import CliRunner
 from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.app import app
-from chaosctl.experiment.load import load_file
+from chaosctl.experiment.load import load, load_file
 from chaosctl.reports.searches.baseline_text import render
 from chaosctl.reports.wording.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import make_plan
 from chaosctl.search.baseline import FORMAT_VERSION, SEEDS, Baseline, SeedVerdict, from_results, path_of, read
-from chaosctl.search.baseline_changes import compare_with, find_changes
-from chaosctl.search.seed_job import SeedResult
+from chaosctl.search.baseline_changes import changes_in, compare_with, find_changes
+from chaosctl.search.baseline_edits import edits_between
+from chaosctl.search.seed_job import Failures, SeedResult
 from chaosctl.support.errors import BadInput
 from chaosctl.support.machine import core_count
 from tests.conftest import EXPERIMENTS, SHORT_PAXOS
 
 SEED_COUNT = len(SEEDS)
+
+FEW_SEEDS = range(11)
+"""Enough to prove a regression that shows in every seed."""
 
 WITH_BASELINE = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
 
@@ -177,11 +182,48 @@ def test_only_newly_unexpected_verdicts_are_worse(verdict):
     assert not any(change.is_worse for change in find_changes(make_baseline(verdict), make_baseline(), tolerance=1))
 
 
-@pytest.mark.parametrize(("violated", "worse"), [(["linearizable"], True), ([], False)])
-def test_one_failed_check_is_worse_but_one_missed_threshold_is_not(violated, worse):
-    now = make_baseline()
-    now.seeds[7] = SeedVerdict(verdict="fail", as_expected=False, violated=violated)
-    assert [change.is_worse for change in find_changes(make_baseline(), now, tolerance=None)] == [worse]
+@pytest.mark.parametrize(
+    ("result", "worse"),
+    [
+        ({"verdict": "fail", "failures": Failures(checks=("linearizable",))}, True),
+        ({"verdict": "fail", "failures": Failures(thresholds=(0,))}, True),
+        ({"verdict": "broken"}, True),
+        ({"verdict": "unknown", "is_suspected": True}, True),
+        ({"verdict": "unknown"}, False),
+    ],
+)
+def test_one_failed_seed_is_worse_even_if_the_baseline_has_it_too(result, worse):
+    results = [SeedResult(seed=seed, verdict="pass", as_expected=True, why="") for seed in SEEDS]
+    results[-1] = SeedResult(seed=SEEDS[-1], as_expected=False, why="", **result)
+    for before in (make_baseline(), from_results("", results)):
+        changes = changes_in(results, before, load(SHORT_PAXOS, catalogue()))
+        assert any(change.is_worse for change in changes) is worse
+
+
+def downtimes(seconds, lower_bound_seeds):
+    baseline = make_baseline(downtime__all=seconds)
+    for seed in lower_bound_seeds:
+        baseline.seeds[seed] = SeedVerdict(verdict="pass", as_expected=True, lower_bounds=["downtime/all"])
+    return baseline
+
+
+def test_outages_that_now_end_are_no_evidence_of_a_regression():
+    """Without the nine lower bounds, only three seeds got worse. That moves the median, but has a chance of 1/8."""
+    (change,) = find_changes(downtimes(1.0, range(9)), downtimes([2.0] * 12 + [1.0] * 8, ()), tolerance=None)
+    assert not change.is_worse
+
+
+def test_outages_that_never_ended_do_not_offset_new_ones():
+    (change,) = find_changes(downtimes(1.0, range(10)), downtimes(1.0, SEEDS), tolerance=None)
+    assert change.is_worse
+
+
+def test_a_default_that_follows_from_the_system_keeps_runs_comparable():
+    text = 'duration = "5s"\nsystem.pattern = "raft"\nworkload.rate = 20'
+    before, now = (make_plan(load(text, catalogue(), overrides=[f"system.nodes={count}"]), 0) for count in (3, 7))
+    edits = list(edits_between(before, now))
+    assert any(edit.key.startswith("the default of workload") for edit in edits)
+    assert all(edit.is_comparable for edit in edits)
 
 
 @pytest.fixture(scope="module")
@@ -189,21 +231,17 @@ def saved(tmp_path_factory):
     """A folder with ask.toml, a short experiment, and its baseline."""
     file = tmp_path_factory.mktemp("saved") / "ask.toml"
     file.write_text(SHORT_PAXOS)
-    assert (
-        CliRunner()
-        .invoke(
-            app,
-            ["run", "--simulate", str(file), "--save-baseline", "--results", str(tmp_path_factory.mktemp("results"))],
-        )
-        .exit_code
-        == 0
-    )
+    command = ["run", "--simulate", str(file), "--save-baseline", "--results", str(tmp_path_factory.mktemp("results"))]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("chaosctl.search.baseline.SEEDS", FEW_SEEDS)
+        assert CliRunner().invoke(app, command).exit_code == 0
     return file.parent
 
 
 @pytest.fixture
-def chaosctl(saved, tmp_path):
+def chaosctl(saved, tmp_path, monkeypatch):
     """Return a function that runs a command on the experiment in a copy of `saved`."""
+    monkeypatch.setattr("chaosctl.search.baseline.SEEDS", FEW_SEEDS)
     file = shutil.copytree(saved, tmp_path, dirs_exist_ok=True) / "ask.toml"
 
     def invoke(command, *options):
@@ -284,7 +322,7 @@ def test_all_outputs_agree_on_a_regression(chaosctl, tmp_path, monkeypatch):
     assert len(latencies) > 1, "one metric, counted once for all phases"
     for name in latencies:
         content["metrics"][name] = [value and value / 3 for value in content["metrics"][name]]
-    content["metrics"]["availability/all"] = [1.2] * SEED_COUNT
+    content["metrics"]["availability/all"] = [1.2] * len(FEW_SEEDS)
     file.write_text(json.dumps(content))
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
@@ -333,9 +371,9 @@ def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
 
 def test_a_baseline_has_one_line_per_seed_and_metric(saved):
     lines = [line.strip(" ,") for line in (saved / "ask.baseline.json").read_text().splitlines()]
-    assert len([json.loads(line) for line in lines if '"as_expected"' in line]) == SEED_COUNT
+    assert len([json.loads(line) for line in lines if '"as_expected"' in line]) == len(FEW_SEEDS)
     (latency,) = (line for line in lines if line.startswith('"latency-p50/all"'))
-    assert len(json.loads(latency.partition(":")[2])) == SEED_COUNT
+    assert len(json.loads(latency.partition(":")[2])) == len(FEW_SEEDS)
 
 
 @pytest.mark.thorough
@@ -381,6 +419,23 @@ def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
     assert "is not as expected: " in result.stderr
 
 
-def test_a_failed_check_is_worse_in_a_seed_that_already_missed_a_threshold():
-    changes = find_changes(make_baseline("fail"), make_baseline("fail", ["linearizable"]), tolerance=None)
-    assert [change.is_worse for change in changes] == [True] * SEED_COUNT
+@pytest.mark.thorough
+@pytest.mark.parametrize("option", ["--baseline", "--save-baseline"])
+def test_a_failed_seed_is_recorded_and_never_saved(chaosctl, option):
+    file = Path("ask.baseline.json")
+    before = file.read_text()
+    throughputs = json.loads(before)["metrics"]["throughput/all"]
+    best_seed = throughputs.index(max(throughputs))
+    only_the_worst_fail = f'expect.thresholds=[{{metric="throughput", min={min(throughputs) + 0.01}}}]'
+
+    result = chaosctl("run", "--simulate", option, "--seed", str(best_seed), "--set", only_the_worst_fail)
+
+    assert (result.exit_code, file.read_text()) == (1, before)
+    assert "--save-baseline" not in result.output
+    report = json.loads(CliRunner().invoke(app, ["report", "--json"]).stdout)
+    assert (report["verdict"], report["seed"]) == ("fail", throughputs.index(min(throughputs)))
+
+
+def test_saving_prints_the_old_and_the_new_values(chaosctl):
+    result = chaosctl("run", "--simulate", "--seed", "0", "--save-baseline", "--set", "network.latency=2ms")
+    assert re.search(r"latency-p50: \S+ ms before, \S+ ms now", result.stderr)

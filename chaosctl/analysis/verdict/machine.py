@@ -52,6 +52,14 @@ Delay = tuple[float, float]
 # How much time the machine took.
 
 
+def delays_of(recording: Recording) -> list[Delay]:
+    """Return all delays that the runner has recorded."""
+    delays: list[Delay] = []
+    for event in events_of(recording, MachineBusy):
+        delays += event.delays
+    return delays
+
+
 def time_lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
     """Return how much of an interval was disturbed by delays that were longer than a timer and `min_delay_ns`."""
     delays: list[Delay] = []

@@ -26,7 +26,7 @@ from chaosctl.analysis.metrics.clients import LatencyPercentile, latency_percent
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.metric import Metric
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.machine import DELAY_COST, disturbed_spans
+from chaosctl.analysis.verdict.machine import DELAY_COST, delays_of, disturbed_spans
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 FASTEST_LINK_NS = NS_PER_MS
@@ -168,8 +168,7 @@ def _too_good_spans(recording: Recording) -> list[Span]:
 @cached_per_recording
 def _too_bad_spans(recording: Recording) -> list[Span]:
     """Return the times in which delays may have made the system look worse, with the outages that began in them."""
-    delays = [delay for event in events_of(recording, MachineBusy) for delay in event.delays]
-    spans = disturbed_spans(delays)
+    spans = disturbed_spans(delays_of(recording))
     # A delay may reorder the steps of a script, which changes the whole rest of the run.
     if spans and recording.info.load.is_scripted:
         first_delay_ns, _ = spans[0]

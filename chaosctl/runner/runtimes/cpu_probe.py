@@ -7,7 +7,11 @@ the system under test only 5 ms.
 
 import math
 import time
-from typing import NamedTuple
+import zlib
+from concurrent.futures import ThreadPoolExecutor
+from typing import Annotated, NamedTuple
+
+import msgspec
 
 from chaosctl.support.machine import core_count
 
@@ -120,3 +124,41 @@ def measure_stalls() -> StallSummary:
 def _probe_duration_s(longest_stall_s: float) -> float:
     """Return how long to measure: briefly on an idle machine, and longer once a long stall was seen."""
     return min(MAX_PROBE_S, max(MIN_PROBE_S, PROBE_STALL_FACTOR * longest_stall_s))
+
+
+# Comparing two machines.
+
+SPEED_PROBE_S = 0.4
+
+MAX_PROBED_CORES = 8
+"""A few nodes gain nothing from more cores."""
+
+
+class CpuSpeed(msgspec.Struct, frozen=True):
+    """How much work a machine does for us, beside whatever else it runs."""
+
+    per_core: Annotated[float, msgspec.Meta(gt=0)]
+    """Units of work per second. Only the ratio of two such values has a meaning."""
+    cores: Annotated[int, msgspec.Meta(gt=0)]
+    share: float
+    """The ratio of these cores' time that the probe got."""
+
+
+def measure_speed() -> CpuSpeed:
+    """Compress a fixed text on all cores at once, which threads can do because zlib releases the GIL."""
+    text = str([number**3 for number in range(3000)]).encode()
+    cores = min(core_count(), MAX_PROBED_CORES)
+    start_s = time.monotonic()
+    cpu_before_s = time.process_time()
+
+    def work(_core: int) -> int:
+        count = 0
+        while count == 0 or time.monotonic() - start_s < SPEED_PROBE_S:
+            zlib.compress(text)
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(cores) as threads:
+        total = sum(threads.map(work, range(cores)))
+    offered_s = cores * (time.monotonic() - start_s)
+    return CpuSpeed(round(total / offered_s, 2), cores, round((time.process_time() - cpu_before_s) / offered_s, 2))

@@ -1,0 +1,252 @@
+"""Decides whether a real program has got worse than its baseline, from the recorded numbers alone.
+
+The saved runs give each loss (`baseline_real.py`) a *limit*. A job whose first run stays clear of them has passed.
+Otherwise it makes RUN_COUNT runs, and a loss is a regression if all of this holds:
+
+1. Its median exceeds the limit.
+2. Chance does not explain that, by a rank-sum test of the new runs against the saved ones.
+3. The machine does not explain it. If it may, the result is unknown.
+
+We cannot see whether a program waited for a timer or for the CPU. So we assume that the whole loss grows as the machine
+slows down, and that a much slower machine can cause any loss, because it lets the program's own timeouts expire.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import comb, floor
+from statistics import median
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, Sensitivity
+from chaosctl.search.baseline_real import RUN_COUNT, BaselineRun, ClientLoss, LossKey
+from chaosctl.search.statistics import failure_rate_interval, rank_sum_p_value
+
+DEFAULT_TOLERANCE = 0.15
+"""How much a median may grow, as a fraction of the saved one. It is half of the 30 % that a job should detect."""
+
+MIN_DOWNTIME_GROWTH_S = 0.1
+MIN_FAILURE_GROWTH = 0.0025
+"""Smaller changes are tolerated even if the saved loss is 0."""
+
+ALPHA = 0.015
+"""The level of each test, at which one run in RUN_COUNT may be an outlier. The tests of single faults share it."""
+
+MIN_RUNS = 5
+"""With fewer new values of a loss, the result is unknown."""
+
+MAX_SLOWNESS = 1.3
+"""A machine that is slower than the baseline's by more than this factor may explain any loss."""
+
+PROBE_ERROR = 1.1
+"""A program may slow down by this factor more than the probe of the CPU does."""
+
+MAX_FSYNC_SLOWNESS = 3
+FAST_FSYNC_S = 0.003
+"""A disk that is slower by this factor may explain any loss too, unless an fsync is still this fast."""
+
+MIN_IDLE_SHARE = 0.8
+"""A machine is busy if the probe gets less than this ratio of its cores."""
+
+
+def needs_more_runs(saved: Sequence[BaselineRun], first: Sequence[BaselineRun], tolerance: float | None) -> bool:
+    """Return whether a job's first run looks worse than the baseline. `first` is empty if that run was unknown."""
+    for reference in _references(saved, tolerance):
+        losses = _losses(first, reference.key)
+        if not losses or losses[0].value > reference.limit_of_first_run:
+            return True
+    return False
+
+
+def judge(
+    comparison: BaselineComparison, saved: Sequence[BaselineRun], now: Sequence[BaselineRun], tolerance: float | None
+) -> BaselineComparison:
+    """Return `comparison` with the result of the new runs. Its `real_runs` counts the unknown runs too."""
+    references = _references(saved, tolerance)
+    if not references:
+        return replace(comparison, why_unknown="The baseline has no metrics.")
+    fault_count = sum(bool(reference.key.fault) for reference in references)
+    changes = []
+    why_unknown = ""
+    for reference in references:
+        key = reference.key
+        losses = _losses(now, key)
+        if len(losses) < min(MIN_RUNS, comparison.real_runs):
+            why_unknown = (
+                f"Only {len(losses)} of {comparison.real_runs} runs had a verdict and all the saved metrics. "
+                "Repeat the job on an idle machine."
+            )
+            continue
+        if median(loss.value for loss in losses) <= reference.limit:
+            continue
+        change = reference.change_to(now)
+        alpha = ALPHA / fault_count if key.fault else ALPHA
+        if not reference.is_significantly_below(losses, alpha):
+            change.spread = reference.spread
+        elif excuse := _machine_excuse(reference, saved, now):
+            change.may_be_machine = True
+            why_unknown = (
+                f"{excuse}, which may explain the change. "
+                "Repeat the job on an idle machine, or save the baseline of the old code on this one."
+            )
+        else:
+            change.is_worse = True
+        changes.append(change)
+
+    return replace(
+        comparison,
+        changes=sorted(changes, key=lambda change: not change.is_worse),
+        worse=len({change.what for change in changes if change.is_worse}),
+        why_unknown=why_unknown,
+        sensitivity=sensitivity_of(saved, now, tolerance),
+    )
+
+
+def sensitivity_of(saved: Sequence[BaselineRun], now: Sequence[BaselineRun], tolerance: float | None) -> Sensitivity:
+    """Return the smallest regressions that a comparison with these saved runs detects in about nine jobs of ten."""
+    references = _references(saved, tolerance)
+    downtimes_s = [each.visible_growth for each in references if each.is_downtime]
+    ratios = [each.visible_growth for each in references if not each.is_downtime]
+    is_faster_now = bool(now) and _slowness(now, saved) > MAX_SLOWNESS
+    return Sensitivity(
+        downtime_s=max(downtimes_s, default=None),  # It holds for whichever fault gets worse.
+        failure_ratio=min(ratios, default=None),  # Scattered errors show in every part of a run.
+        is_saved_on_slow_machine=_is_busy(saved) or is_faster_now,
+    )
+
+
+def differences(saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> list[BaselineChange]:
+    """Return the medians that differ between two baselines, without judging them."""
+    changes = [each.change_to(now) for each in _references(saved, None) if _losses(now, each.key)]
+    changed = [change for change in changes if change.before != change.now]
+    return sorted(changed, key=lambda change: bool(change.fault))
+
+
+@dataclass(frozen=True)
+class _Reference:
+    """One loss in all saved runs."""
+
+    key: LossKey
+    losses: list[ClientLoss]
+    tolerance: float
+
+    @property
+    def is_downtime(self) -> bool:
+        return self.key.metric == "downtime"
+
+    @property
+    def values(self) -> list[float]:
+        return sorted(loss.value for loss in self.losses)
+
+    @property
+    def min_growth(self) -> float:
+        return MIN_DOWNTIME_GROWTH_S if self.is_downtime else MIN_FAILURE_GROWTH
+
+    @property
+    def limit(self) -> float:
+        """The highest loss that is as good as the baseline. The worst saved run is ignored, as it may be an outlier."""
+        return self._limit_with(part_of_tolerance=1)
+
+    @property
+    def limit_of_first_run(self) -> float:
+        """A downtime is a single observation, and a lucky one must not end the job. So it gets half the tolerance."""
+        return self._limit_with(part_of_tolerance=0.5) if self.is_downtime else self.limit
+
+    @property
+    def visible_growth(self) -> float:
+        """The growth that takes even the best saved run beyond the limit, and beyond all other saved runs."""
+        highest = max(self.limit, self.values[-1])
+        if not self.is_downtime:  # Errors are random, so a run may have fewer than their rate suggests.
+            requests = min(loss.requests for loss in self.losses)
+            _, highest = failure_rate_interval(min(requests, floor(highest * requests)), requests)
+        return highest - self.values[0]
+
+    @property
+    def spread(self) -> tuple[float, float]:
+        values = [self._as_metric(value) for value in self.values]
+        return min(values), max(values)
+
+    def is_significantly_below(self, losses: list[ClientLoss], alpha: float) -> bool:
+        """Test the new losses against the saved ones. Samples that do not overlap count at any `alpha`."""
+        lowest_p_value = 1 / comb(RUN_COUNT + len(losses), RUN_COUNT)
+        return rank_sum_p_value([loss.value for loss in losses], self.values) <= max(alpha, lowest_p_value)
+
+    def change_to(self, now: Sequence[BaselineRun]) -> BaselineChange:
+        return BaselineChange(
+            what=self.key.metric,
+            phase=self.key.phase,
+            fault=self.key.fault,
+            is_worse=False,
+            seed=now[0].seed,
+            before=self._as_metric(median(self.values)),
+            now=self._as_metric(median(loss.value for loss in _losses(now, self.key))),
+            unit="s" if self.is_downtime else "share",
+        )
+
+    def _limit_with(self, part_of_tolerance: float) -> float:
+        usual = median(self.values)
+        tolerated = max(usual * self.tolerance, self.min_growth)
+        upper_bound = median(loss.upper_bound for loss in self.losses)
+        return max(usual + part_of_tolerance * tolerated, upper_bound, self.values[-2])
+
+    def _as_metric(self, loss: float) -> float:
+        return loss if self.is_downtime else 1 - loss
+
+
+def _references(saved: Sequence[BaselineRun], tolerance: float | None) -> list[_Reference]:
+    """Return the losses that every saved run has."""
+    if tolerance is None:
+        tolerance = DEFAULT_TOLERANCE
+    references = [_Reference(loss.key, _losses(saved, loss.key), tolerance) for loss in saved[0].losses]
+    return [each for each in references if len(each.losses) == len(saved)]
+
+
+def _losses(runs: Sequence[BaselineRun], key: LossKey) -> list[ClientLoss]:
+    losses = []
+    for run in runs:
+        losses += [loss for loss in run.losses if loss.key == key]
+    return losses
+
+
+# The machine.
+
+
+def _machine_excuse(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> str:
+    """Return how the machine may have caused a higher loss, or "" if it cannot have."""
+    losses = _losses(now, reference.key)
+    slowness = _slowness(saved, now)
+    explained = median(reference.values) * slowness * PROBE_ERROR
+    loss_now = median(loss.value for loss in losses)
+    if slowness > MAX_SLOWNESS or (slowness > 1 and loss_now <= explained):
+        return f"This machine was {slowness:.2f} times as slow as the baseline's"
+
+    fsync_before_s = median(run.fsync_s for run in saved)
+    fsync_s = median(run.fsync_s for run in now)
+    if fsync_s > max(FAST_FSYNC_S, MAX_FSYNC_SLOWNESS * fsync_before_s):
+        return f"An fsync took {1000 * fsync_s:.1f} ms instead of {1000 * fsync_before_s:.1f} ms"
+
+    # The load of a busy machine varies, so a probe after a run says little about a restart in it.
+    is_newly_disturbed = _is_disturbed(now) and not _is_disturbed(saved)
+    is_less_reliable = _is_busy(now) or is_newly_disturbed or slowness > PROBE_ERROR
+    if is_less_reliable and median(loss.if_idle for loss in losses) <= reference.limit:
+        return "This machine was busy or slow"
+
+    # The default plan ends sooner on a faster machine, so the same failures make a higher ratio.
+    relative_length = median(loss.weight for loss in losses) / median(loss.weight for loss in reference.losses)
+    if _slowness(now, saved) > PROBE_ERROR and loss_now * relative_length <= reference.limit:
+        return "The runs were shorter on this faster machine"
+    return ""
+
+
+def _slowness(saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> float:
+    """Return how many times as long work takes now, on one core or on all of them, whichever is worse."""
+    one_core = median(run.cpu.per_core for run in saved) / median(run.cpu.per_core for run in now)
+    return one_core * max(1, saved[0].cpu.cores / now[0].cpu.cores)
+
+
+def _is_busy(runs: Sequence[BaselineRun]) -> bool:
+    return median(run.cpu.share for run in runs) < MIN_IDLE_SHARE
+
+
+def _is_disturbed(runs: Sequence[BaselineRun]) -> bool:
+    return sum(run.is_disturbed for run in runs) > len(runs) / 2

@@ -1,0 +1,204 @@
+"""The baseline of a real program detects regressions, and blames it for neither chance nor the machine.
+
+The decision is tested on generated numbers, and the commands on simulated runs that pose as real ones.
+"""
+
+import json
+from collections import Counter
+from dataclasses import dataclass, replace
+from pathlib import Path
+from random import Random
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.analysis.history.files.search_documents import BaselineComparison
+from chaosctl.cli.app import app
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
+from chaosctl.runner.subjects.pattern import PatternSubject
+from chaosctl.search.baseline_real import RUN_COUNT, WITHOUT_FAULTS, BaselineRun, ClientLoss, LossKey
+from chaosctl.search.baseline_real_changes import judge, needs_more_runs, sensitivity_of
+from chaosctl.search.statistics import rank_sum_p_value
+from tests.cli.ci_results import is_red
+
+JOBS = 40
+
+
+@dataclass(frozen=True)
+class Service:
+    """A service on a machine. Its outage waits for a timer, for other work, and for a restart."""
+
+    timer_s: float = 0.7
+    jitter_s: float = 0.03
+    work_s: float = 0
+    restart_s: float = 0
+    error_rate: float = 0
+    fault_count: int = 0
+    slowness: float = 1
+    cpu_share: float = 1
+    cores: int = 4
+    fsync_s: float = 0.001
+    is_disturbed: bool = False
+
+    def runs(self, random):
+        return [self.run(random) for _ in range(RUN_COUNT)]
+
+    def run(self, random):
+        losses = []
+        for fault in ["", *map(str, range(self.fault_count))]:
+            idle_s = random.gauss(self.timer_s, self.jitter_s) + self.work_s * self.slowness
+            value = idle_s + self.restart_s * self.slowness
+            losses.append(ClientLoss(key=LossKey("downtime", fault=fault), value=value, if_idle=idle_s))
+        requests = 500  # Half of a run with 1,000 requests has no fault.
+        ratio = sum(random.random() < self.error_rate for _ in range(requests)) / requests if self.error_rate else 0
+        losses.append(
+            ClientLoss(key=LossKey("availability", WITHOUT_FAULTS), value=ratio, if_idle=ratio, requests=requests)
+        )
+        cpu = CpuSpeed(random.gauss(100, 3) / self.slowness, self.cores, self.cpu_share)
+        return BaselineRun(seed=0, cpu=cpu, fsync_s=self.fsync_s, is_disturbed=self.is_disturbed, losses=losses)
+
+
+def job(saved, now, tolerance=None):
+    count = RUN_COUNT if needs_more_runs(saved, now[:1], tolerance) else 1
+    comparison = BaselineComparison(experiment="x", file="x", worse=0, changes=[], real_runs=count)
+    return judge(comparison, saved, now[:count], tolerance)
+
+
+def verdicts(before, now, jobs=JOBS):
+    random = Random(1)
+    return Counter(job(before.runs(random), now.runs(random)).verdict for _ in range(jobs))
+
+
+@pytest.mark.parametrize(
+    "service", [Service(), Service(jitter_s=0.2), Service(jitter_s=0.2, fault_count=20), Service(error_rate=0.01)]
+)
+def test_unchanged_code_passes_19_of_20_jobs(service):
+    assert verdicts(service, service)["pass"] >= 0.95 * JOBS
+
+
+@pytest.mark.parametrize(
+    ("before", "change"),
+    [
+        (Service(), {"timer_s": 0.91}),
+        (Service(timer_s=0, jitter_s=0), {"timer_s": 0.2}),
+        (Service(timer_s=0, restart_s=1), {"restart_s": 1.3}),
+        (Service(), {"error_rate": 0.02}),
+        (Service(cpu_share=0.5), {"timer_s": 1.05}),
+    ],
+)
+def test_a_regression_fails_19_of_20_jobs(before, change):
+    assert verdicts(before, replace(before, **change))["fail"] >= 0.95 * JOBS
+
+
+@pytest.mark.parametrize(
+    ("before", "change"),
+    [
+        pytest.param(Service(timer_s=0, work_s=2), {"slowness": 1.25}, id="slightly slower"),
+        pytest.param(Service(), {"slowness": 2, "error_rate": 0.05}, id="so slow that timeouts expire"),
+        pytest.param(Service(work_s=1), {"cores": 2, "work_s": 2}, id="fewer cores"),
+        pytest.param(Service(work_s=1), {"fsync_s": 0.01, "work_s": 2}, id="slower disk"),
+        pytest.param(Service(restart_s=1, cpu_share=0.5), {"restart_s": 3}, id="busier during restarts"),
+        pytest.param(Service(restart_s=1), {"restart_s": 3, "is_disturbed": True}, id="busy only between probes"),
+    ],
+)
+def test_what_the_machine_may_explain_is_unknown(before, change):
+    assert verdicts(before, replace(before, **change)) == {"unknown": JOBS}
+
+
+def test_a_slow_machine_does_not_keep_good_numbers_from_passing():
+    assert verdicts(Service(), Service(slowness=3, cpu_share=0.3)) == {"pass": JOBS}
+
+
+@pytest.mark.parametrize("service", [Service(), Service(jitter_s=0.2, error_rate=0.01)])
+def test_regressions_of_the_promised_size_are_detected(service):
+    random = Random(1)
+    detected = 0
+    for _ in range(JOBS // 2):
+        saved = service.runs(random)
+        promise = sensitivity_of(saved, saved, tolerance=None)
+        slower = replace(service, timer_s=service.timer_s + promise.downtime_s)
+        failing = replace(service, error_rate=service.error_rate + promise.failure_ratio)
+        detected += sum(job(saved, now.runs(random)).verdict == "fail" for now in (slower, failing))
+    assert detected >= 0.85 * JOBS
+
+
+def test_one_outlier_hides_no_regression_but_a_tolerance_does():
+    random = Random(1)
+    saved, slower = Service().runs(random), Service(timer_s=1.2).runs(random)
+    assert job([*saved[1:], Service(timer_s=5).run(random)], slower).verdict == "fail"
+    assert job(saved, [*slower[1:], Service(timer_s=0.2).run(random)]).verdict == "fail"
+    assert job(saved, slower, tolerance=1).verdict == "pass"
+
+
+def test_a_value_that_is_no_longer_measured_is_unknown():
+    random = Random(1)
+    assert job(Service(fault_count=2).runs(random), Service().runs(random)).verdict == "unknown"
+
+
+def test_rank_sum_agrees_with_the_table_of_mann_and_whitney():
+    assert rank_sum_p_value([4, 5, 6], [1, 2, 3]) == 0.05
+    assert rank_sum_p_value([2, 5, 6], [1, 3, 4]) == 0.2
+    assert rank_sum_p_value([0, 0], [0, 0]) == 1
+
+
+# The commands.
+
+EXPERIMENT = """
+duration = "1s"
+grace = "100ms"
+seed = 1
+system.pattern = "single"
+workload = { rate = 40, timeout = "50ms" }
+faults = [{ kind = "crash", target = "n1", at = "200ms", restart_after = "300ms" }]
+"""
+
+SAME = "description=same"
+SLOWER = "faults[0].restart_after=600ms"
+FAILING = 'expect.thresholds=[{metric="throughput", min=1000}]'
+
+
+@pytest.fixture
+def chaosctl(monkeypatch):
+    """Return a function that calls `run`. Each run is simulated with the next of `versions`, and all must be used."""
+    Path("one.toml").write_text(EXPERIMENT)
+    pending = []
+
+    def run_one(plan, results, **_options):
+        return run_in_simulation(plan.with_override(pending.pop(0)), results)
+
+    monkeypatch.setattr(PatternSubject, "why_not_simulated", lambda *_: "it is real")
+    monkeypatch.setattr("chaosctl.cli.run.run_one", run_one)
+    monkeypatch.setattr("chaosctl.cli.baselines.run_one", run_one)
+    monkeypatch.setattr("chaosctl.cli.baselines.measure_speed", lambda: CpuSpeed(100, 2, 1))
+    monkeypatch.setattr("chaosctl.cli.baselines.measure_fsync_s", lambda _folder: 0.001)
+
+    def invoke(options, versions, exit_code):
+        pending.extend(versions)
+        result = CliRunner().invoke(app, f"run one.toml --junit junit.xml {options}", catch_exceptions=False)
+        assert (result.exit_code, pending) == (exit_code, []), result.output
+        assert is_red("junit.xml") == bool(exit_code)
+        return result.output
+
+    return invoke
+
+
+@pytest.mark.thorough
+def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
+    chaosctl("--save-baseline", [SAME] * RUN_COUNT, exit_code=0)
+    losses = json.loads(Path("one.baseline.json").read_text())["runs"][0]["losses"]
+    assert [loss["value"] for loss in losses] == pytest.approx([0.3, 0.3, 0, 0], abs=0.08)
+
+    assert "can detect about" in chaosctl("--baseline", [SAME], exit_code=0)
+    assert "Downtime rose" in chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=1)
+    assert "Changed: workload.rate" in chaosctl("--baseline --set workload.rate=50", [SAME], exit_code=4)
+
+    assert "--save-baseline" not in chaosctl("--baseline", [SLOWER, FAILING], exit_code=1)
+    assert "FAIL" in CliRunner().invoke(app, "report results/one/latest").stdout
+    assert " s before, " in chaosctl("--save-baseline", [SLOWER] * RUN_COUNT, exit_code=0)
+
+
+@pytest.mark.parametrize("versions", [[FAILING], [SAME, FAILING]])
+def test_a_failure_is_not_saved(chaosctl, versions):
+    chaosctl("--save-baseline", versions, exit_code=1)
+    assert not Path("one.baseline.json").exists()
