@@ -147,6 +147,8 @@ def fast_version(words: list[str]) -> list[str]:
     services = [file for file in explored if _experiment_contains(file, SERVICE_HEADER)]
     if applications or services:
         return ["validate", *(applications or services)]
+    if "--save-baseline" in arguments or "--baseline" in arguments:  # Twenty runs. test_baseline.py tests both.
+        return ["validate", *(word for word in arguments if not word.startswith("-"))]
     if name == "run" and "--simulate" not in arguments:
         needs_processes = any(
             _experiment_contains(word, "command = ", SERVICE_HEADER) for word in _without_option(arguments, "--junit")
@@ -158,8 +160,6 @@ def fast_version(words: list[str]) -> list[str]:
         return ["validate", *("--set" if word == "--vary" else word for word in first_values)]
     if name == "test":
         return ["test", "--print", *arguments]
-    if "--save-baseline" in arguments or "--baseline" in arguments:  # Twenty runs. test_baseline.py tests both.
-        return ["validate", *(word for word in arguments if not word.startswith("-"))]
     return _shorten_search(words)
 
 

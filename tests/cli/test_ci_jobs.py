@@ -123,3 +123,22 @@ def test_gitlab_job_finds_its_junit_file():
     _install, run = (shlex.split(line)[1:] for line in job["script"])
     assert CliRunner().invoke(app, [*run, "--simulate"]).exit_code == 1
     assert red_suites(job["artifacts"]["reports"]["junit"]) == [True, False]
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_the_bisect_recipe_blames_only_a_commit_with_exit_code_1(tmp_path):
+    """Each commit has a stand-in for chaosctl with a fixed exit code. Three commits cannot be tested."""
+    [recipe] = re.findall(r"```sh\n(git bisect start.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    history = """
+        git init -q && git config user.name test && git config user.email test@example.com
+        for code in 0 0 2 3 4 0 1 1; do
+            printf '#!/bin/sh\\nexit %s\\n' $code > chaosctl && chmod +x chaosctl
+            git add chaosctl && git commit -q --allow-empty -m "commit $((++number))"
+        done
+        git tag GOOD HEAD~7
+    """
+    environment = {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}", "HOME": tmp_path}
+    command = ["bash", "-ec", history + recipe]
+    output = subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
+    assert re.search(r"is the first '?bad'? commit\n.*?\n    commit 7\n", output, re.DOTALL)
