@@ -143,4 +143,4 @@ def test_stall_holds_only_its_task(simulate):
 @pytest.mark.thorough
 def test_crash_of_the_first_leader_at_its_election_gets_a_verdict(simulate):
     fault = {"kind": "crash", "when": {"event": "became_leader"}, "restart_after": "50ms"}
-    assert simulate('duration = "1s"\nsystem.pattern = "raft"', 1, [with_faults(fault)]).verdict.verdict == "pass"
+    assert simulate('duration = "1s"\nsystem.pattern = "raft"', 1, [with_faults(fault)]).verdict == "pass"
