@@ -88,6 +88,15 @@ def test_node_that_fired_is_hit_rather_than_a_random_one(keys: dict[str, str], s
     assert hits(run) == [[sender]]
 
 
+def test_event_fires_only_the_trigger_that_names_it_and_its_node() -> None:
+    run = FakeRun(
+        {"kind": "crash", "when": {"event": "voted", "node": "n2"}}, {"kind": "pause", "when": {"event": "woke"}}
+    )
+    run.emit("n1", "voted")
+    run.emit("n2", "voted")
+    assert hits(run) == [["n2"]]
+
+
 def test_standby_is_whoever_is_that_when_the_trigger_fires() -> None:
     run = FakeRun(crash_at(POINT, target="standby"))
     run.control.failover_group = ("n1", "n2")
