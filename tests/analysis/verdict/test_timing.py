@@ -16,7 +16,6 @@ from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.validation.options import duration_options
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
-from chaosctl.search.baseline_changes import find_changes
 from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.support.errors import ExitCode
@@ -214,10 +213,7 @@ def test_only_a_suspected_schedule_makes_an_exploration_unknown(experiment, is_s
 
 
 @pytest.mark.parametrize("is_suspected", [False, True], ids=["untested", "suspected"])
-def test_only_a_suspected_seed_is_worse_than_a_baseline_that_passed(is_suspected):
-    before = baseline.from_results("", ALL_PASSED)
-    now = baseline.from_results("", with_last_seed_unknown(is_suspected=is_suspected))
+def test_only_a_suspected_seed_is_never_excused_by_a_baseline(experiment, is_suspected):
+    failures = baseline.failures_among(with_last_seed_unknown(is_suspected=is_suspected), experiment)
 
-    changes = find_changes(before, now, tolerance=None)
-
-    assert [change.is_worse for change in changes] == [is_suspected]
+    assert bool(failures) == is_suspected
