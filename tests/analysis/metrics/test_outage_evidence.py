@@ -104,9 +104,9 @@ def test_a_command_is_cleared_only_by_a_failure_before_it(at_ms, verdict):
     ("latency_ms", "hang_ms", "nodes", "expected_ms"),
     [
         (2, 50, 1, (0, 0, 50)),
-        (2, 51, 1, (47, 51, 51)),
+        (2, 51, 1, (49, 51, 51)),
         (10, 200, 1, (0, 0, 200)),
-        (10, 201, 1, (181, 201, 201)),
+        (10, 201, 1, (191, 201, 201)),
         (10, 201, 3, (0, 201, 201)),  # Another node may have been ready.
     ],
 )
@@ -126,7 +126,7 @@ def test_a_slow_system_can_have_an_outage_that_makes_no_request_slow():
 
 def test_a_backlog_after_a_pause_does_not_pass_for_a_slow_system():
     requests = [each._replace(took_ms=2002) if 1000 <= each.sent_ms < 3300 else each for each in drawn("")]
-    assert times_ms(record(requests, [Fault(1000, 3000, "pause")])) == (1998, 2002, 2100)
+    assert times_ms(record(requests, [Fault(1000, 3000, "pause")])) == (2000, 2002, 2100)
 
 
 @pytest.mark.parametrize(("added", "availability"), [("499ms", 1), ("500ms", 0)])
@@ -157,7 +157,7 @@ def test_a_response_at_the_usual_latency_did_not_wait_for_a_fault(took_ms, avail
 @pytest.mark.parametrize("start_ms", [0, 500])
 def test_requests_that_wait_long_after_a_fault_do_not_set_the_usual_latency(start_ms):
     run = record(Outage(start_ms, start_ms + 4000, "hold").hit(drawn("")), [Fault(start_ms, start_ms + 50)])
-    assert times_ms(run)[:2] == (3998, 4002)
+    assert times_ms(run)[:2] == (4000, 4002)
 
 
 @pytest.mark.parametrize(
