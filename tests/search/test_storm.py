@@ -84,7 +84,7 @@ def test_without_a_claim_only_a_minority_ever_crashes():
     counts = set()
     for experiment in draws(echo_file()):
         fatal = [each for each in experiment.faults if each.kind == "crash" or getattr(each, "mode", "slow") != "slow"]
-        nodes = {fault.target for fault in fatal}
+        nodes = {fault.target or fault.when.node for fault in fatal}
         assert nodes <= set(experiment.system.node_names())
         assert 2 * len(nodes) < experiment.system.nodes
         assert load(dump(experiment), catalogue()) == experiment
