@@ -156,7 +156,7 @@ def describe_backlog(recording: Recording) -> str:
         # A crash empties a queue, so the time before the first fault also counts by itself.
         before_fault = [call for call in successes if call.ended_ns < fault_ns]
         for served, sample in ((successes, successes), (before_fault, _fastest_of_each_part(before_fault))):
-            if _is_slowing_down(sample, len(served)):
+            if _is_slowing_down(sample):
                 return f'The latency of "{f}" grew steadily, up to {served[-1].latency_ns / NS_PER_MS:.0f} ms.'
     return ""
 
@@ -168,7 +168,7 @@ def _fastest_of_each_part(calls: list[Call]) -> list[Call]:
     return [min(part, key=lambda call: call.latency_ns) for part in parts]
 
 
-def _is_slowing_down(sample: list[Call], call_count: int) -> bool:
+def _is_slowing_down(sample: list[Call]) -> bool:
     """Return whether latencies rise along a straight line, as in a growing queue. A fault makes them jump instead."""
     times_ns = [call.due_ns for call in sample]
     waits_ns = [call.latency_ns for call in sample]
@@ -176,7 +176,7 @@ def _is_slowing_down(sample: list[Call], call_count: int) -> bool:
         return False
     # Latencies that make a single jump correlate with time by at most 0.87, so we require more than 0.9. A few
     # latencies may rise by chance, so a small sample must be even closer to a line: ten of them need 0.95.
-    is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - call_count / 200)
+    is_straight = correlation(times_ns, waits_ns) > max(0.9, 1 - len(sample) / 200)
     return is_straight and linear_regression(times_ns, waits_ns).slope > MIN_GROWTH
 
 
