@@ -14,10 +14,21 @@ The types are defined in `history.files.findings`, because verdict.json stores t
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Harm, Overdue, Rank, Verdict
+from chaosctl.analysis.history.files.findings import (
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Harm,
+    Overdue,
+    Rank,
+    Verdict,
+)
 
 __all__ = [
     "CheckResult",
+    "ComparedValue",
+    "Damage",
     "Evidence",
     "Harm",
     "Rank",

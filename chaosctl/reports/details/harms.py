@@ -14,12 +14,12 @@ count is also reported if no check forbids the harm, because the design allows i
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Rank, Verdict
+from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Damage, DataComparison, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
 from chaosctl.analysis.verdict.losses import Miss, are_one_cause, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.verdict.result import in_report_order
@@ -45,19 +45,21 @@ class FoundHarm(NamedTuple):
     """The faults behind the harm, if a check forbids it. Lost writes have one cause for each fault that lost some."""
     counted_as: CountedHarm | None = None
     """The count that `text` reports, or None if `text` comes from a check."""
+    damage: Damage | None = None
+    """The amount, the direction and the times behind `text`, or None if the check has stated no damage."""
 
 
 def found_harms(run: StoredRun) -> list[FoundHarm]:
     """Return the harm of the failed checks in their order, and then the harm that was only counted."""
-    phrase_by_kind = _counted_harms(run)
+    counted = _counted_harms(run)
     failed = {name: check for name, check in failed_checks(run).items() if is_about_consistency(check)}
     harms: list[FoundHarm] = []
     for name, check in failed.items():
-        harms += _harms_of_check(name, check, phrase_by_kind)
+        harms += _harms_of_check(name, check, counted)
     if failed and not harms:  # A rule of a protocol is broken, and no client has suffered from that yet.
         name = next(iter(failed))
         harms.append(FoundHarm(f"{name} violated", name))
-    harms += [FoundHarm(phrase, counted_as=kind) for kind, phrase in phrase_by_kind.items()]
+    harms += [FoundHarm(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
 
     first_by_text: dict[str, FoundHarm] = {}
     for harm in harms:
@@ -65,14 +67,26 @@ def found_harms(run: StoredRun) -> list[FoundHarm]:
     return [harm._replace(causes=_causes_of(run, harm)) for harm in first_by_text.values()]
 
 
-def _harms_of_check(name: str, check: CheckResult, phrase_by_kind: dict[CountedHarm, str]) -> list[FoundHarm]:
-    """Return the counts that stand for a failed check, or else its own words."""
-    if check.harm is None:
-        return []
-    kinds = [kind for kind in check.harm.counted_as if kind in phrase_by_kind]
-    if not kinds:
+def damage_times_ns(run: StoredRun) -> dict[str, tuple[int, ...]]:
+    """Return when each damage happened, by its text, for a plot. Damage without known times is left out."""
+    return {harm.text: harm.damage.times_ns for harm in found_harms(run) if harm.damage and harm.damage.times_ns}
+
+
+def data_comparison(run: StoredRun) -> DataComparison | None:
+    """Return the expected and the found data of the most important failed check that has any."""
+    return next((check.comparison for check in failed_checks(run).values() if check.comparison), None)
+
+
+def _harms_of_check(name: str, check: CheckResult, counted: dict[CountedHarm, Damage]) -> list[FoundHarm]:
+    """Return the counts that a failed check forbids, and the damage of its finding that they do not include."""
+    forbidden = [kind for kind in counted if check.harm and kind in check.harm.counted_as]
+    harms = [FoundHarm(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in forbidden]
+    for damage in check.damage:
+        if set(forbidden).isdisjoint(damage.counted_as):
+            harms.append(FoundHarm(damage.text, name, damage=damage))
+    if check.harm and not harms:
         return [FoundHarm(check.harm.text, name)]
-    return [FoundHarm(phrase_by_kind[kind], name, counted_as=kind) for kind in kinds]
+    return harms
 
 
 def _causes_of(run: StoredRun, harm: FoundHarm) -> Sequence[BlamedFaults]:
@@ -202,25 +216,26 @@ def _faults_acting_with(recording: Recording, blamed: FaultPeriod) -> tuple[Faul
     return step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns)
 
 
-def _counted_harms(run: StoredRun) -> dict[CountedHarm, str]:
-    """Return a phrase for each count that is not 0."""
-    phrases: dict[CountedHarm, str] = {}
-    noun = _noun(run)
+def _counted_harms(run: StoredRun) -> dict[CountedHarm, Damage]:
+    """Return each count that is not 0."""
+    counted: dict[CountedHarm, Damage] = {}
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
-    stale_count = round(stale.value * stale.samples) if stale and stale.value else 0
-
     if lost and lost.value:
-        phrase = count_text(int(lost.value), f"acknowledged {noun}") + " lost"
-        phrases["lost-writes"] = f"at least {phrase}" if lost.is_lower_bound else phrase
+        times_ns = tuple(sorted(write.time_ns for write in lost_writes(run.recording).writes))
+        counted["lost-writes"] = Damage(
+            int(lost.value), f"acknowledged {_noun(run)}", "lost", is_lower_bound=lost.is_lower_bound, times_ns=times_ns
+        )
     doubled_count = max((check.doubled_count for check in failed_checks(run).values()), default=0)
     if doubled_count:
-        phrases["doubled-writes"] = f"{count_text(doubled_count, noun)} doubled"
-    if stale and stale_count:
-        phrases["stale-reads"] = f"{stale_count} of {stale.samples} reads stale"
+        counted["doubled-writes"] = Damage(doubled_count, _noun(run), "doubled")
+    if stale and stale.value:
+        times_ns = tuple(read.call.ended_ns for read in checked_reads(run.recording) if read.is_stale)
+        stale_count = round(stale.value * stale.samples)
+        counted["stale-reads"] = Damage(stale_count, "read", "stale", out_of=stale.samples, times_ns=times_ns)
     damaging = overall_value(run, "damaging-writes")
     if damaging and damaging.value:
-        phrases["damaging-writes"] = f"{count_text(int(damaging.value), 'write')} of an old leader accepted"
-    return phrases
+        counted["damaging-writes"] = Damage(int(damaging.value), "write of an old leader", "accepted")
+    return counted
 
 
 def _noun(run: StoredRun) -> str:

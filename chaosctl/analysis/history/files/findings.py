@@ -16,6 +16,7 @@ from typing import Literal
 import msgspec
 
 from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import plural
 
 SIMULATION_LIMIT = "simulation-limit"
 """The `cause` of a run that the simulation had to stop: a deadlock, an endless loop or a storm of messages."""
@@ -137,6 +138,75 @@ class Harm(msgspec.Struct, frozen=True):
     """Whether clients only go unserved, so that the check says nothing about consistency."""
 
 
+class Damage(msgspec.Struct, frozen=True):
+    """What one finding has damaged, and how much: `Damage(10, "unit of money", "created")`."""
+
+    amount: int | float
+    unit: str
+    """What `amount` counts, in the singular. It needs a regular plural, as "seat" and "unit of money" have."""
+    effect: str
+    """What happened to these units, such as "created", "lost" or "applied twice"."""
+    out_of: int | None = None
+    """How many units could have been damaged, if that is known."""
+    is_lower_bound: bool = False
+    """Whether more may be damaged, for example because the check stops at its first counterexample."""
+    times_ns: tuple[int, ...] = ()
+    """When the cases happened, if the run shows that. For a lost write, this is the time of its acknowledgement."""
+    counted_as: tuple[CountedHarm, ...] = ()
+    """The counts that include this damage. If one is above 0, reports give that count instead."""
+
+    @property
+    def text(self) -> str:
+        """The damage in words, such as "10 units of money created" or "at least 1 of 90 reads stale"."""
+        number = f"at least {self.amount}" if self.is_lower_bound else str(self.amount)
+        if self.out_of is not None:
+            number += f" of {self.out_of}"
+        noun, of, rest = self.unit.partition(" of ")
+        return f"{number} {plural(self.out_of or self.amount, noun)}{of}{rest} {self.effect}"
+
+
+class Incident(msgspec.Struct, frozen=True):
+    """What the example of a finding is about. Findings with equal incidents describe the same thing."""
+
+    kind: str
+    """A noun, such as "transfer", "order", "task", "term" or "slot"."""
+    id: str
+
+    @property
+    def text(self) -> str:
+        """The incident in words, such as "transfer c1-1"."""
+        return f"{self.kind} {self.id}"
+
+
+class ComparedValue(msgspec.Struct, frozen=True):
+    """One row of a `DataComparison`. Amounts are numbers, and other values are text, such as "3 or 4"."""
+
+    name: str
+    """What was compared, such as "a1 on n2"."""
+    expected: int | str
+    found: int | str
+    start: int | None = None
+    """The amount before the first operation, if that helps to understand the expected one."""
+
+    @property
+    def is_wrong(self) -> bool:
+        return self.found != self.expected
+
+    @property
+    def difference(self) -> int | None:
+        """How much more was found than expected, or None unless both are amounts."""
+        if isinstance(self.found, int) and isinstance(self.expected, int):
+            return self.found - self.expected
+        return None
+
+
+class DataComparison(msgspec.Struct, frozen=True):
+    """The data that a check expected and found, as a table of a few rows with a title such as "Final balances"."""
+
+    title: str
+    rows: tuple[ComparedValue, ...]
+
+
 class Overdue(msgspec.Struct, frozen=True):
     """Something that should have happened and has not yet. `verdict/liveness.py` decides whether it is too late."""
 
@@ -175,6 +245,12 @@ class CheckResult(msgspec.Struct, frozen=True):
     """If `why` ends with advice: the text before it."""
 
     # What reports need to know about the harm.
+    damage: tuple[Damage, ...] = ()
+    """What this finding has damaged. It is empty if only a rule of the protocol was broken, or progress is missing."""
+    incident: Incident | None = None
+    """What `why` and the evidence are about, if that has an ID."""
+    comparison: DataComparison | None = None
+    """The expected and the found data, if the finding has such values."""
     harm: Harm | None = None
     """What a failure of this check means to clients, if the check declares that."""
     tells_loss: bool = False
@@ -187,6 +263,18 @@ class CheckResult(msgspec.Struct, frozen=True):
     """For how long a healthy majority had no leader, if that is the finding."""
     stable_latency_ms: tuple[int, int] | None = None
     """The median and the longest time until all reads of a set had an element."""
+
+    def with_damage(self, *damage: Damage) -> "CheckResult":
+        """Return this finding with what it has damaged. An amount of 0 is left out."""
+        return msgspec.structs.replace(self, damage=tuple(each for each in damage if each.amount))
+
+    def about(self, kind: str, identifier: object) -> "CheckResult":
+        """Return this finding with its incident, as in `about("order", 7)`."""
+        return msgspec.structs.replace(self, incident=Incident(kind, str(identifier)))
+
+    def with_comparison(self, title: str, *rows: ComparedValue) -> "CheckResult":
+        """Return this finding with a table of the expected and the found data."""
+        return msgspec.structs.replace(self, comparison=DataComparison(title, rows))
 
     def with_advice(self, advice: str) -> "CheckResult":
         """Return this result with advice at the end of `why`, such as the setting that would decide the check."""
