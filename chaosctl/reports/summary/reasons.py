@@ -105,6 +105,18 @@ def is_fixed(run: StoredRun) -> bool:
     return bool(verdict.checks) and not has_open_problems
 
 
+def unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
+    """Return a sentence with the measured value and the limits that it has missed."""
+    unit = unit_of(run, threshold.metric)
+    value = join_nonempty(
+        " ",
+        number_text(run, threshold.metric, threshold, at_least="at least") or "no value",
+        time_share_words(run, threshold.metric),
+    )
+    allowed = format_limits(threshold.min, threshold.max, unit, strict=threshold.strict)
+    return f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}."
+
+
 def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterator[str]:
     """Say that the experiment expects a failure which did not happen.
 
@@ -125,7 +137,7 @@ def _why_fixed(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     passed = f"All {len(verdict.checks)} checks" if len(verdict.checks) > 1 else "The check"
     yield f"{passed} passed, although the file expects {expected} to fail. So the exit code is 1."
     if unmet := [threshold for threshold in verdict.thresholds if threshold.result == "fail"]:
-        yield " ".join(_unmet_threshold(run, threshold) for threshold in unmet[:MAX_REASONS])
+        yield " ".join(unmet_threshold(run, threshold) for threshold in unmet[:MAX_REASONS])
     yield "If the bug is fixed, remove `verdict` and `violates` from [expect], and any threshold that demands harm."
 
 
@@ -154,7 +166,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
         yield from file_call_sentences(run)
         yield from short_file_sentences(run)
     elif unmet:
-        yield _unmet_threshold(run, unmet[0])
+        yield unmet_threshold(run, unmet[0])
         yield from (evidence.text for evidence in unmet[0].evidence)
     else:
         yield verdict.why
@@ -169,14 +181,3 @@ def _blames_another_fault(check: CheckResult, recording: Recording) -> bool:
     blamed = blamed_fault(check, recording)
     losses = main_losses(recording)
     return bool(blamed and losses) and blamed not in losses[0].candidates
-
-
-def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
-    unit = unit_of(run, threshold.metric)
-    value = join_nonempty(
-        " ",
-        number_text(run, threshold.metric, threshold, at_least="at least") or "no value",
-        time_share_words(run, threshold.metric),
-    )
-    allowed = format_limits(threshold.min, threshold.max, unit, strict=threshold.strict)
-    return f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}."

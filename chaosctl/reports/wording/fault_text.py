@@ -7,6 +7,7 @@
 Each kind of fault words its own `clause`. This module adds what all share, such as the times of a `FaultPeriod`.
 """
 
+import re
 from collections.abc import Sequence
 
 from chaosctl.analysis.history.event_types.runner import FileDamaged
@@ -19,6 +20,26 @@ from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
 
 MAX_LISTED_FAULTS = 3
+
+PAST_TENSE = {
+    "is": "was",
+    "are": "were",
+    "blocks": "blocked",
+    "crash": "crashed",
+    "crashes": "crashed",
+    "fails": "failed",
+    "isolates": "isolated",
+    "leaves": "left",
+    "lose": "lost",
+    "loses": "lost",
+    "reaches": "reached",
+    "restarts": "restarted",
+    "runs": "ran",
+    "sends": "sent",
+    "separates": "separated",
+    "splits": "split",
+}
+"""The verbs in the clauses of faults."""
 
 
 def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
@@ -103,3 +124,11 @@ def time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
     if end_ns >= run_end_ns:
         return f" from {start} to the end of the run"
     return f" from {start} to {end}"
+
+
+def past_fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
+    """Return `fault_clause` in the past tense. A user's fault with a verb of its own is only named."""
+    present = fault_clause(row, all_nodes, roles)
+    # A quotation matches as a whole, so that a user's command keeps its words.
+    past = re.sub(r'"[^"]*"|[^ ,]+', lambda word: PAST_TENSE.get(word[0], word[0]), present)
+    return past if past != present else printable(f'the fault "{row.name}" was injected')
