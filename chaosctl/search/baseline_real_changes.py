@@ -9,6 +9,7 @@ Otherwise it makes RUN_COUNT runs, and a loss is a regression if all of this hol
 
 We cannot see whether a program waited for a timer or for the CPU. So we assume that the whole loss grows as the machine
 slows down, and that a much slower machine can cause any loss, because it lets the program's own timeouts expire.
+The machine can also inflate the saved losses, and every later job would pass. `why_unusable` rejects such a baseline.
 """
 
 from collections.abc import Sequence
@@ -29,6 +30,9 @@ MIN_DOWNTIME_GROWTH_S = 0.1
 MIN_FAILURE_GROWTH = 0.0025
 """Smaller changes are tolerated even if the saved loss is 0."""
 
+DETECTED_FAILURE_RATIO = 0.02
+"""The ratio of failed requests that a job should detect."""
+
 ALPHA = 0.015
 """The level of each test, at which one run in RUN_COUNT may be an outlier. The tests of single faults share it."""
 
@@ -41,12 +45,34 @@ MAX_SLOWNESS = 1.3
 PROBE_ERROR = 1.1
 """A program may slow down by this factor more than the probe of the CPU does."""
 
+PROBE_ALPHA = 0.05
+"""The level of the test for a slightly slower CPU. Probes of one idle virtual machine differ by a tenth or more."""
+
 MAX_FSYNC_SLOWNESS = 3
 FAST_FSYNC_S = 0.003
 """A disk that is slower by this factor may explain any loss too, unless an fsync is still this fast."""
 
 MIN_IDLE_SHARE = 0.8
 """A machine is busy if the probe gets less than this ratio of its cores."""
+
+
+def why_unusable(runs: Sequence[BaselineRun], tolerance: float | None) -> str:
+    """Return why these runs must not be saved, or "". They must not if the machine's noise may hide a regression.
+
+    Noise on an idle machine is the program's own, such as a random election timeout, and no repetition would remove it.
+    """
+    if not (_is_busy(runs) or _is_disturbed(runs)):
+        return ""
+    references = [each for each in _references(runs, tolerance) if not each.key.fault]
+    advice = "Save it on an idle machine, or lower workload.rate and raise duration"
+    for downtime in (each for each in references if each.is_downtime):
+        if downtime.noise > 2 * downtime.tolerated_growth:
+            low_s, high_s = downtime.spread
+            return f"the machine was overloaded, and downtime varied from {low_s:.2f} s to {high_s:.2f} s. {advice}"
+    hidden_ratio = min((each.limit - each.values[0] for each in references if not each.is_downtime), default=0)
+    if hidden_ratio > DETECTED_FAILURE_RATIO:
+        return f"the machine was overloaded, and {100 * hidden_ratio:.0f} % more errors would go unnoticed. {advice}"
+    return ""
 
 
 def needs_more_runs(saved: Sequence[BaselineRun], first: Sequence[BaselineRun], tolerance: float | None) -> bool:
@@ -139,8 +165,14 @@ class _Reference:
         return sorted(loss.value for loss in self.losses)
 
     @property
-    def min_growth(self) -> float:
-        return MIN_DOWNTIME_GROWTH_S if self.is_downtime else MIN_FAILURE_GROWTH
+    def tolerated_growth(self) -> float:
+        min_growth = MIN_DOWNTIME_GROWTH_S if self.is_downtime else MIN_FAILURE_GROWTH
+        return max(median(self.values) * self.tolerance, min_growth)
+
+    @property
+    def noise(self) -> float:
+        """How much the saved runs differ, without the worst one."""
+        return self.values[-2] - self.values[0]
 
     @property
     def limit(self) -> float:
@@ -185,9 +217,8 @@ class _Reference:
 
     def _limit_with(self, part_of_tolerance: float) -> float:
         usual = median(self.values)
-        tolerated = max(usual * self.tolerance, self.min_growth)
         upper_bound = median(loss.upper_bound for loss in self.losses)
-        return max(usual + part_of_tolerance * tolerated, upper_bound, self.values[-2])
+        return max(usual + part_of_tolerance * self.tolerated_growth, upper_bound, self.values[-2])
 
     def _as_metric(self, loss: float) -> float:
         return loss if self.is_downtime else 1 - loss
@@ -213,35 +244,53 @@ def _losses(runs: Sequence[BaselineRun], key: LossKey) -> list[ClientLoss]:
 
 def _machine_excuse(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> str:
     """Return how the machine may have caused a higher loss, or "" if it cannot have."""
-    losses = _losses(now, reference.key)
-    slowness = _slowness(saved, now)
-    explained = median(reference.values) * slowness * PROBE_ERROR
-    loss_now = median(loss.value for loss in losses)
-    if slowness > MAX_SLOWNESS or (slowness > 1 and loss_now <= explained):
-        return f"This machine was {slowness:.2f} times as slow as the baseline's"
-
-    fsync_before_s = median(run.fsync_s for run in saved)
-    fsync_s = median(run.fsync_s for run in now)
-    if fsync_s > max(FAST_FSYNC_S, MAX_FSYNC_SLOWNESS * fsync_before_s):
-        return f"An fsync took {1000 * fsync_s:.1f} ms instead of {1000 * fsync_before_s:.1f} ms"
-
-    # The load of a busy machine varies, so a probe after a run says little about a restart in it.
-    is_newly_disturbed = _is_disturbed(now) and not _is_disturbed(saved)
-    is_less_reliable = _is_busy(now) or is_newly_disturbed or slowness > PROBE_ERROR
-    if is_less_reliable and median(loss.if_idle for loss in losses) <= reference.limit:
+    if _slower_cpu_explains(reference, saved, now):
+        return f"This machine was {_slowness(saved, now):.2f} times as slow as the baseline's"
+    if _fsync_s(now) > max(FAST_FSYNC_S, MAX_FSYNC_SLOWNESS * _fsync_s(saved)):
+        return f"An fsync took {1000 * _fsync_s(now):.1f} ms instead of {1000 * _fsync_s(saved):.1f} ms"
+    if _stalls_explain(reference, saved, now):
         return "This machine was busy or slow"
-
-    # The default plan ends sooner on a faster machine, so the same failures make a higher ratio.
-    relative_length = median(loss.weight for loss in losses) / median(loss.weight for loss in reference.losses)
-    if _slowness(now, saved) > PROBE_ERROR and loss_now * relative_length <= reference.limit:
+    if _shorter_runs_explain(reference, saved, now):
         return "The runs were shorter on this faster machine"
     return ""
 
 
+def _slower_cpu_explains(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> bool:
+    slowness = _slowness(saved, now)
+    if slowness > MAX_SLOWNESS:
+        return True
+    loss_now = median(loss.value for loss in _losses(now, reference.key))
+    return slowness > 1 and loss_now <= median(reference.values) * slowness * PROBE_ERROR
+
+
+def _stalls_explain(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> bool:
+    """The load of a busy machine varies, so a probe after a run says little about a restart in it."""
+    is_newly_disturbed = _is_disturbed(now) and not _is_disturbed(saved)
+    is_less_reliable = _is_busy(now) or is_newly_disturbed or _slowness(saved, now) > PROBE_ERROR
+    loss_if_idle = median(loss.if_idle for loss in _losses(now, reference.key))
+    return is_less_reliable and loss_if_idle <= reference.limit
+
+
+def _shorter_runs_explain(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> bool:
+    """The default plan ends sooner on a faster machine, so the same failures make a higher ratio."""
+    losses = _losses(now, reference.key)
+    relative_length = median(loss.weight for loss in losses) / median(loss.weight for loss in reference.losses)
+    loss_at_saved_length = median(loss.value for loss in losses) * relative_length
+    return _slowness(now, saved) > PROBE_ERROR and loss_at_saved_length <= reference.limit
+
+
 def _slowness(saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> float:
     """Return how many times as long work takes now, on one core or on all of them, whichever is worse."""
-    one_core = median(run.cpu.per_core for run in saved) / median(run.cpu.per_core for run in now)
+    speeds_before = [run.cpu.per_core for run in saved]
+    speeds_now = [run.cpu.per_core for run in now]
+    one_core = median(speeds_before) / median(speeds_now)
+    if 1 < one_core <= MAX_SLOWNESS and rank_sum_p_value(speeds_before, speeds_now) > PROBE_ALPHA:
+        one_core = 1
     return one_core * max(1, saved[0].cpu.cores / now[0].cpu.cores)
+
+
+def _fsync_s(runs: Sequence[BaselineRun]) -> float:
+    return median(run.fsync_s for run in runs)
 
 
 def _is_busy(runs: Sequence[BaselineRun]) -> bool:

@@ -18,7 +18,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.runner.subjects.pattern import PatternSubject
 from chaosctl.search.baseline_real import RUN_COUNT, WITHOUT_FAULTS, BaselineRun, ClientLoss, LossKey
-from chaosctl.search.baseline_real_changes import judge, needs_more_runs, sensitivity_of
+from chaosctl.search.baseline_real_changes import judge, needs_more_runs, sensitivity_of, why_unusable
 from chaosctl.search.statistics import rank_sum_p_value
 from tests.cli.ci_results import is_red
 
@@ -37,6 +37,7 @@ class Service:
     fault_count: int = 0
     slowness: float = 1
     cpu_share: float = 1
+    cpu_jitter: float = 3
     cores: int = 4
     fsync_s: float = 0.001
     is_disturbed: bool = False
@@ -55,7 +56,7 @@ class Service:
         losses.append(
             ClientLoss(key=LossKey("availability", WITHOUT_FAULTS), value=ratio, if_idle=ratio, requests=requests)
         )
-        cpu = CpuSpeed(random.gauss(100, 3) / self.slowness, self.cores, self.cpu_share)
+        cpu = CpuSpeed(random.gauss(100, self.cpu_jitter) / self.slowness, self.cores, self.cpu_share)
         return BaselineRun(seed=0, cpu=cpu, fsync_s=self.fsync_s, is_disturbed=self.is_disturbed, losses=losses)
 
 
@@ -83,6 +84,7 @@ def test_unchanged_code_passes_19_of_20_jobs(service):
         (Service(), {"timer_s": 0.91}),
         (Service(timer_s=0, jitter_s=0), {"timer_s": 0.2}),
         (Service(timer_s=0, restart_s=1), {"restart_s": 1.3}),
+        (Service(timer_s=0, restart_s=1, cpu_jitter=12), {"restart_s": 1.3}),
         (Service(), {"error_rate": 0.02}),
         (Service(cpu_share=0.5), {"timer_s": 1.05}),
     ],
@@ -104,6 +106,14 @@ def test_a_regression_fails_19_of_20_jobs(before, change):
 )
 def test_what_the_machine_may_explain_is_unknown(before, change):
     assert verdicts(before, replace(before, **change)) == {"unknown": JOBS}
+
+
+@pytest.mark.parametrize("machine", [{"cpu_share": 0.5}, {"is_disturbed": True}])
+@pytest.mark.parametrize("noise", [{"jitter_s": 0.3}, {"error_rate": 0.2}])
+def test_a_baseline_is_rejected_if_the_noise_of_the_machine_may_hide_a_regression(machine, noise):
+    assert "overloaded" in why_unusable(Service(**machine, **noise).runs(Random(1)), tolerance=None)
+    assert not why_unusable(Service(**machine).runs(Random(1)), tolerance=None)
+    assert not why_unusable(Service(**noise).runs(Random(1)), tolerance=None)
 
 
 def test_a_slow_machine_does_not_keep_good_numbers_from_passing():
@@ -201,4 +211,11 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
 @pytest.mark.parametrize("versions", [[FAILING], [SAME, FAILING]])
 def test_a_failure_is_not_saved(chaosctl, versions):
     chaosctl("--save-baseline", versions, exit_code=1)
+    assert not Path("one.baseline.json").exists()
+
+
+@pytest.mark.thorough
+def test_noisy_runs_of_a_busy_machine_are_not_saved(chaosctl, monkeypatch):
+    monkeypatch.setattr("chaosctl.cli.baselines.measure_speed", lambda: CpuSpeed(50, 2, 0.5))
+    assert "overloaded" in chaosctl("--save-baseline", [SAME] * 4 + [SLOWER] * 3, exit_code=4)
     assert not Path("one.baseline.json").exists()
