@@ -11,7 +11,7 @@ import pytest
 from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT
 from tests.cli.commands import chaosctl, write
 
-PAGE = Path(__file__).parents[2] / "docs/ci.md"
+PAGE = Path(__file__).parents[2] / "docs/many-runs.md"
 
 ENDLESS_OUTAGE = PASSING_EXPERIMENT + 'faults = [{ kind = "crash", target = "n1", at = "200ms" }]'
 
