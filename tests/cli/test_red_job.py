@@ -89,6 +89,15 @@ def test_a_download_stays_red_whatever_the_times_of_its_files(commands, go_to_la
 
 
 @pytest.mark.thorough
+@pytest.mark.processes
+def test_a_download_stays_red_if_a_program_did_not_start(go_to_laptop):
+    write({"dead.toml": 'duration = "1s"\nsystem = { command = ["false"], nodes = 1 }\nworkload.kind = "echo"'})
+    run_chaosctl("run dead.toml chaos/a.toml", exit_code=3)
+    go_to_laptop()
+    assert "dead.toml has no verdict" in run_chaosctl("check --results download", exit_code=3)
+
+
+@pytest.mark.thorough
 def test_the_summary_begins_with_the_failure_and_folds_each_pass(monkeypatch):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")

@@ -21,6 +21,7 @@ from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResul
 from chaosctl.analysis.verdict import decide
 from chaosctl.cli.app import app
 from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.search.baseline import gate_of
 from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job
 from chaosctl.search.compare.document import as_document
 from chaosctl.search.compare.range_search import RangeSearch
@@ -57,7 +58,7 @@ class Drawn(NamedTuple):
 RESULTS = st.sampled_from(["pass"] * 5 + ["fail", "unknown"])
 RUNS = st.builds(Drawn, st.sampled_from(["pass", "fail", "unknown"]), RESULTS, RESULTS, RESULTS)
 COLUMNS = st.lists(st.lists(RUNS, min_size=2, max_size=2), min_size=2, max_size=2)
-COMMANDS = ("sweep", "compare", "versions", "range")
+COMMANDS = ("sweep", "compare", "versions", "range", "baseline")
 
 
 @cache
@@ -87,6 +88,9 @@ def exit_code_of(command, columns):
     comparison = Comparison(columns, range(2), "simulation", is_of_versions=command == "versions")
     if command == "range":
         return RangeSearch(ValueRange.parse("seed=0..1"), comparison, None, dict(enumerate(columns))).exit_code
+    if command == "baseline":
+        first, second = (column.as_sweep() for column in columns)
+        return gate_of(first.results + second.results, first.experiment).exit_code
     if command == "sweep":
         first, second = (column.as_sweep() for column in columns)
         return replace(first, results=first.results + second.results).exit_code
