@@ -25,6 +25,9 @@ DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
 }
 """The default checks by workload. Transactions have none, because their isolation level must be declared."""
 
+STALE_READ_CHECKS = frozenset({"linearizable", "counter-current"})
+"""The checks that a single stale read fails."""
+
 
 class Promise(NamedTuple):
     """The behaviour that a promise allows, and the workloads to which it applies."""

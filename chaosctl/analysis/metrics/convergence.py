@@ -46,7 +46,7 @@ class ConvergenceTime:
     (event `stored`). So the truth lies within `extra.bounds`, and a threshold between them is `unknown`. More reads of
     fewer keys narrow the bounds.
 
-    - If no read missed a write and no replica reports versions, the value is 0, as for a linearizable store.
+    - A store that is checked for linearizability gets exactly 0, if no read missed a write and it reports no versions.
     - Without versions, the bounds follow a write from the grace period only until the load ends, or its last miss.
     - A transfer is timed from its first commit to its last.
     - An order is timed until it is settled, and damaged data until it is repaired.
@@ -110,6 +110,7 @@ def _write_lags(observed: Observed) -> list[_WriteLag]:
             last_misses.setdefault(write, {})[node] = read
     agreements = _agreements(observed.recording)
     never_arrived = missed_by_final_reads(visibility.reads)
+    may_lag = bool(last_misses or agreements) or observed.recording.info.contract.allows_stale_reads
 
     lags = []
     for write in visibility.writes:
@@ -120,7 +121,7 @@ def _write_lags(observed: Observed) -> list[_WriteLag]:
         missed_ns = max((read.call.invoked.time for read in misses.values()), default=acknowledged_ns)
         if write in never_arrived:
             arrived_ns = END_OF_TIME
-        elif last_misses or agreements:
+        elif may_lag:
             read_ns = _read_everywhere_ns(write, misses, reads_by_key[write.key])
             arrived_ns = min(read_ns, _next_agreement_ns(agreements.get(write.key, []), missed_ns))
             # Only the final reads follow the last writes, and that says nothing about the system's speed.

@@ -6,8 +6,8 @@ from tests.analysis.metrics.run_builder import RunBuilder
 class Store(RunBuilder):
     """A run on one key: `write(0, 1).read(20, 1)` writes 1 at 0 ms and reads it at 20 ms. Each takes 10 ms."""
 
-    def __init__(self, workload="key-value"):
-        super().__init__(workload=workload)
+    def __init__(self, workload="key-value", **info_fields):
+        super().__init__(workload=workload, **info_fields)
 
     def call(self, *args, **row_fields):
         super().call(*args, **row_fields)

@@ -34,6 +34,11 @@ def test_a_write_arrives_between_its_last_miss_and_the_next_read_of_every_node(r
     assert claim(store, "convergence-time") == expected
 
 
+def test_rare_reads_do_not_prove_that_an_eventually_consistent_store_has_no_lag():
+    store = Store(allows_stale_reads=True).write(990, 1).read(2990, 1)
+    assert claim(store, "convergence-time") == Between(0, 2)
+
+
 def test_a_phase_gets_its_own_part_of_both_bounds():
     store = with_write().fault(900, 1300).read(1400, None).read(1490, 1).read(FINAL_READ_MS, 1, final=True)
     assert claims_by_phase(store, "convergence-time") == [Between(0.4, 0.5), 0, 0.3, Between(0.1, 0.2)]
