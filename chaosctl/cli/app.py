@@ -25,24 +25,26 @@ class CommandEntry(NamedTuple):
 
 COMMAND_GROUPS = {
     "Start": {
-        "new": CommandEntry("new:new", "Write a program or an experiment to start from."),
-        "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
-        "run": CommandEntry("run:run", "Run experiments. Exit with 0 if they end as expected."),
-        "play": CommandEntry("play:play", "Break a cluster by hand in the browser, and keep that as a test."),
-        "report": CommandEntry("report:report", "Show a run: what happened, metrics and evidence."),
-        "list": CommandEntry("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
+        "list": CommandEntry("listing:list_", "A topic: show its experiments, patterns, faults or metrics."),
+        "new": CommandEntry("new:new", "A template: write an experiment or a program to start from."),
+        "validate": CommandEntry("validate:validate", "An experiment file: report its errors without running it."),
+        "play": CommandEntry("play:play", "A built-in cluster: break it by hand in the browser."),
     },
-    "Your own program": {
-        "test": CommandEntry("test:try_node", "Test a program that speaks the Maelstrom protocol."),
+    "Run your service, a real server or a built-in pattern": {
+        "run": CommandEntry("run:run", "An experiment: run it once. Exit with 0 if it ends as expected."),
+        "sweep": CommandEntry("sweep:sweep", "An experiment: repeat it with many seeds."),
+        "explore": CommandEntry("explore:explore", "An experiment: search for bugs with generated faults."),
+        "compare": CommandEntry("compare:compare", "Variants of an experiment: run them side by side."),
     },
-    "Search for failures": {
-        "sweep": CommandEntry("sweep:sweep", "Repeat your faults with many seeds, and show how results spread."),
-        "explore": CommandEntry("explore:explore", "Search any system for bugs, with faults that chaosctl chooses."),
-        "verify": CommandEntry("verify:verify", "Model-check a pattern: try every order of events in a small run."),
-        "shrink": CommandEntry("shrink:shrink", "Find the smallest experiment that still fails."),
-        "compare": CommandEntry("compare:compare", "Run variants side by side with the same seeds."),
-        "replay": CommandEntry("replay:replay", "Repeat a recorded simulation and compare the results."),
-        "check": CommandEntry("check:check", "Check a recorded run or history again."),
+    "Develop a protocol": {
+        "test": CommandEntry("test:try_node", "A Maelstrom node: run it under faults, without an experiment file."),
+        "verify": CommandEntry("verify:verify", "A pattern: model-check every interleaving of a few events."),
+    },
+    "Analyze results": {
+        "report": CommandEntry("report:report", "A recorded run: show its timeline, metrics and evidence."),
+        "check": CommandEntry("check:check", "A recorded run or Jepsen history: apply the consistency checks."),
+        "shrink": CommandEntry("shrink:shrink", "A failed run: find the smallest experiment that still fails."),
+        "replay": CommandEntry("replay:replay", "A simulated run: repeat it, and compare the two recordings."),
     },
 }
 """Every command that `--help` shows, in this order."""
