@@ -9,6 +9,7 @@ file in the same way, so that the user sees all further errors in the same round
 
 import re
 from collections.abc import Collection
+from math import ceil
 from typing import Any
 
 from chaosctl.experiment.catalogue import Catalogue
@@ -121,6 +122,22 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
             del roles[key]
 
 
+def correct_safeguards(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
+    """Report a key that switches a safeguard off, such as `idempotent = false`, and select that broken variant."""
+    known_keys = {*option_keys(pattern.options).annotations, *PatternSystem.model_fields}
+    tables: dict[KeyPath, Any] = {("system", "options"): system.get("options"), ("system",): system}
+    for path, table in tables.items():
+        for key, value in list(children(table)):
+            if value is not False or key in known_keys or "broken" in system:
+                continue
+            if variant := synonym_of(str(key), pattern.broken) or nearest_name(f"no-{key}", pattern.broken):
+                place = "" if table is system else " in [system]"
+                hint = f'A bug is a broken variant. Write broken = "{variant}"{place}, and remove {key}.'
+                diagnostics.add_corrected((*path, key), f'unknown key "{key}". {hint}', at_key=True)
+                system["broken"] = variant
+                del table[key]
+
+
 def _role_meant(key: str, pattern: Pattern) -> str | None:
     word = key.replace("_", "-").removesuffix("s")
     return word if word in pattern.roles else synonym_of(word, pattern.roles)
@@ -189,10 +206,10 @@ def _length_until(fault: object, ending: TomlTable, kind: str | None) -> str:
 def _time_between(start: object, end: object) -> str:
     """Return the text of a positive duration, or "" if these values give none."""
     try:
-        seconds = parse_duration(end) - parse_duration(start or "0s")
+        seconds = round(parse_duration(end) - parse_duration(start or "0s"), 9)
     except ValueError:
         return ""
-    return duration_text(round(seconds, 9)) if seconds > 0 else ""
+    return duration_text(seconds) if seconds > 0 else ""
 
 
 def _written_key(table: TomlTable, key: str) -> str:
@@ -222,13 +239,17 @@ def _correct_fault_keys(fault: TomlTable, path: KeyPath, catalogue: Catalogue, d
         del fault[key]
         fault |= replacement
 
+    if _time_between(None, fault.get("until")):  # Other keys already say when this fault ends.
+        problem = "cannot be a time. Remove it: `duration` ends a fault, and `count` limits its repetitions."
+        diagnostics.add_corrected((*path, "until"), problem, at_key=True)
+        del fault["until"]
+
 
 def _replacement_of(key: str, fault: TomlTable) -> TomlTable:
     """Return the keys that say what this key of a fault means in other tools, or an empty table."""
     match key.replace("-", "_"), fault[key], fault:
-        case "end" | "until" | "heal_at" | "restart_at" | "end_at", str(end), _ if "duration" not in fault:
-            length = _time_between(_value_of(fault, "at"), end)
-            return {"duration": length} if length else {}
+        case "end" | "until" | "heal_at" | "restart_at" | "end_at", str(end), _:
+            return _ending_at(end, fault)
         case "on" | "on_message" | "trigger" | "when", str(message), _ if not _time_between(None, message):
             return {"when": {"message": message}}
         case "count", int(count), {"target": str(target)} if 1 <= count <= MAX_NODES and not _repeats(fault):
@@ -238,6 +259,17 @@ def _replacement_of(key: str, fault: TomlTable) -> TomlTable:
         case (("direction" | "one_way" | "oneway"), str() | True as direction, {"groups": [first, second]}):
             return _one_way(direction, first, second)
     return {}
+
+
+def _ending_at(end: str, fault: TomlTable) -> TomlTable:
+    """Return the key that ends a fault or its repetitions at this time, unless the fault already has that key."""
+    length = _time_between(_value_of(fault, "at"), end)
+    if not length:
+        return {}
+    if interval := _time_between(None, _value_of(fault, "every")):
+        count = ceil(round(parse_duration(length) / parse_duration(interval), 9))
+        return {} if "count" in fault else {"count": count}
+    return {} if "duration" in fault else {"duration": length}
 
 
 def _repeats(fault: TomlTable) -> bool:

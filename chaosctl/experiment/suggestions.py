@@ -53,19 +53,24 @@ SYNONYMS = {
     # Bounds in `[verify]`.
     "duplicates": "repeats",
     # Metrics.
-    "downtime": "outage outage-time unavailability",
+    "downtime": "outage outage-time unavailability rto",
     "takeover-time": "failover failover-time election-time",
     "availability": "uptime success-rate",
-    "lost-writes": "data-loss",
+    "lost-writes": "data-loss rpo",
+    "tasks-repeated": "duplicates duplicate-tasks",
     "latency-p50": "p50 p50-latency median-latency",
     "latency-p95": "p95 p95-latency",
     "latency-p99": "p99 p99-latency tail-latency",
     "convergence-time": "replication-lag catch-up-time",
     "in-doubt-time": "blocked-time blocking-time lock-time",
     "time-to-chosen": "decision-time",
-    # Checks, and stems of experiments.
+    # Checks, broken variants, and stems of experiments.
     "single-effect": "exactly-once idempotency",
-    "no-dedup": "exactly-once idempotency deduplication",
+    **dict.fromkeys(
+        ("no-dedup", "no-idempotence"),
+        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication",
+    ),
+    "no-fence": "fencing fencing-token fencing-tokens",
     "lock": "distributed-lock mutex",
     "power-cut": "power-failure power-loss fsync durability",
     "retry-storm": "thundering-herd metastable cascading-failure",

@@ -10,6 +10,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.support.errors import BadInput
 from tests.conftest import SHORT_PAXOS, plan_of
 
@@ -76,6 +77,13 @@ MEANINGS = [
     (fault('kind = "slow"; delay_ms = 30'), fault('kind = "delay"; amount = "30ms"')),
     (fault(f'{GROUPS}; end = "1.5s"'), fault(f'{GROUPS}; duration = "500ms"')),
     (fault(f'{GROUPS}; interval = "100ms"; repeat = 5'), fault(f'{GROUPS}; every = "100ms"; count = 5')),
+    (
+        fault(f'{GROUPS}; every = "200ms"; duration = "100ms"; until = "1.7s"'),
+        fault(f'{GROUPS}; every = "200ms"; duration = "100ms"; count = 4'),
+    ),
+    (system('pattern = "outbox"; idempotent = false'), system('pattern = "outbox"; broken = "no-dedup"')),
+    (system('pattern = "tcc"; idempotent = false'), system('pattern = "tcc"; broken = "no-idempotence"')),
+    (system('pattern = "saga"; suspension = false'), system('pattern = "saga"; broken = "no-suspension"')),
     (fault(f'{GROUPS}; direction = "to"'), fault(ONE_WAY)),
     (fault(ONE_WAY.replace('shape = "one-way"', "one_way = true")), fault(ONE_WAY)),
     (fault('kind = "crash"; on = "vote"', "xa"), fault('kind = "crash"; when.message = "vote"', "two-phase-commit")),
@@ -105,6 +113,7 @@ def test_a_restart_after_a_crash_becomes_its_duration():
         (system('pattern = "kv-store"'), "eventual"),
         (system('pattern = "split-brain"; quorum = true'), "rule (majority | none)"),
         (fault(f"{GROUPS}; duraton = true"), "Valid: kind, target, groups"),
+        (fault(f'{GROUPS}; duration = "100ms"; until = "1.7s"'), "Remove it"),
         (fault('kind = "crash"; target = "n7"'), "n1, n2, n3"),
         (top('expect.thresholds = ["latency-p90 < 1s"]'), "latency-p95"),
     ],
@@ -144,3 +153,17 @@ def test_name_in_any_script_names_its_results(name, tmp_path):
 def test_a_key_belongs_only_to_the_faults_that_accept_it(key, is_of_partition):
     (error,) = errors_of(fault(f'kind = "crash"; target = "n1"; {key} = "n2"'))
     assert ("It belongs to" in error.what) == is_of_partition
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("pattern", "threshold"), [("raft", "availability <= 5%"), ("eventual", "convergence-time < 500ms")]
+)
+def test_a_threshold_without_its_phase_gets_the_words_with_which_it_passes(pattern, threshold):
+    def judge(text):
+        split = fault('kind = "partition"; groups = [["n1"], ["n2"], ["n3"]]; duration = "800ms"', pattern)
+        run = simulate_to_verdict(plan_of(f'workload.rate = 40\nexpect.thresholds = ["{text}"]\n{split}'), None)
+        return run.verdict.thresholds[0]
+
+    [words] = re.findall(r'If you meant "(.*)"', judge(threshold).evidence[-1].text)
+    assert judge(f"{threshold} {words}").result == "pass"
