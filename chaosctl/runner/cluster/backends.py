@@ -42,8 +42,8 @@ class BackendKind(Protocol):
     """What the runner needs to know of a database or a broker. `BACKENDS` names the class that knows it."""
 
     @classmethod
-    def install_command(cls, kind: str) -> str | None:
-        """Return the command that installs this kind of server, if it is missing."""
+    def why_not_installed(cls, kind: str) -> str:
+        """Return what is missing of this kind of server and how to install it, or ""."""
 
     @classmethod
     def database(cls, kind: Backend, folder: Path) -> Self: ...

@@ -202,8 +202,8 @@ class PatternSubject(Subject):
     def check_machine(self) -> None:
         not_run = f"{self.experiment.name}: unknown, not run"
         for kind in self.backend_kinds:
-            if install_command := server_class().install_command(kind):
-                raise MissingRequirement(f"{not_run}: {kind} is not installed. Run: {install_command}")
+            if missing := server_class().why_not_installed(kind):
+                raise MissingRequirement(f"{not_run}: {missing}")
         # A disk that a fault can fill is a file system of its own, which must be mounted.
         if self._backends_with_disk_faults() and (why_not := enter_mount_namespace()):
             raise MissingRequirement(f"{not_run}: {why_not}")

@@ -39,8 +39,8 @@ class BackendServer:
     options: dict[str, Any] = field(default_factory=dict)
 
     @classmethod
-    def install_command(cls, kind: str) -> str | None:
-        return load_system(kind).install_command()
+    def why_not_installed(cls, kind: str) -> str:
+        return load_system(kind).why_not_installed(kind)
 
     @classmethod
     def database(cls, kind: str, folder: Path) -> Self:

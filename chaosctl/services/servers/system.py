@@ -285,6 +285,16 @@ class System:
         return " && ".join(commands) if commands else None
 
     @classmethod
+    def why_not_installed(cls, name: str, *, only_drivers: bool = False) -> str:
+        """Return whether the server `name` or only its Python driver is missing, with the command. "" if neither is."""
+        command = cls.install_command(only_drivers=only_drivers)
+        if command is None:
+            return ""
+        has_server = only_drivers or all(map(find_program, cls.programs))
+        missing = f"the Python driver for {name}" if has_server else name
+        return f"{missing} is not installed. Run: {command}"
+
+    @classmethod
     def why_too_old_for(cls, options: Mapping[str, object]) -> str | None:
         """Return why the installed server does not support these options, or None if it does."""
         for option, minimum in cls.minimum_versions.items():

@@ -126,6 +126,13 @@ def test_only_packet_faults_need_namespaces(monkeypatch):
         load_plan(store, seed=1, overrides=(loss,), simulate=False)
 
 
+def test_a_missing_driver_is_not_called_a_missing_server(monkeypatch):
+    monkeypatch.setattr(load_system("etcd"), "programs", {})
+    monkeypatch.setattr(load_system("etcd"), "drivers", {"no_such_driver": "no-such-driver"})
+    with pytest.raises(BadInput, match=r"the Python driver for etcd is not installed\. Run: .* no-such-driver"):
+        load_plan(library.find_experiment("etcd/partition"), seed=1, overrides=(), simulate=False)
+
+
 def test_a_missing_server_names_its_package(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BadInput, match=r"etcd is not installed\. Run: (apt-get install etcd-server|brew install etcd)"):
