@@ -10,6 +10,8 @@ from chaosctl.analysis.history.recording import Recording as Recording
 from chaosctl.analysis.history.records import Operation as Operation
 from chaosctl.analysis.metrics.metric import Observed as Observed
 from chaosctl.analysis.verdict.result import CheckResult as CheckResult
+from chaosctl.analysis.verdict.result import ComparedValue as ComparedValue
+from chaosctl.analysis.verdict.result import Damage as Damage
 from chaosctl.analysis.verdict.result import Evidence as Evidence
 from chaosctl.analysis.verdict.result import Harm as Harm
 from chaosctl.analysis.verdict.result import overdue as overdue

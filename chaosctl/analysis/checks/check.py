@@ -72,7 +72,7 @@ class Check(Protocol):
 
     Besides `needs` and `judge`, a check may have these attributes:
 
-    - `harm` says how a failure hurts clients (see `Harm`). Without it, reports give the name of the check.
+    - `harm` says what a pass rules out (see `Harm`). A failure states its own damage, with `with_damage`.
     - `rank` decides how early reports show a failure of the check (see `Rank`).
     - `timing` says what the check must know about time (see `Timing`).
     - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final

@@ -128,15 +128,14 @@ def balance_reads(recording: Recording) -> list[Call]:
 
 @cached_per_recording
 def commits_by_node(recording: Recording) -> dict[str, list[Commit]]:
-    """Return each node's commits in order. If a node committed a transaction twice, only the first one counts."""
+    """Return each node's commits in order. A transaction that it committed twice changed its balances twice."""
     transactions = transactions_of(recording)
-    commits = {}
+    commits: dict[str, list[Commit]] = {}
     for node, events in group_by_node(events_of(recording, Committed)).items():
-        commits_by_gid: dict[str, Commit] = {}
+        commits[node] = []
         for event in events:
             effects = transactions[event.gid].branches[node].effects
-            commits_by_gid.setdefault(event.gid, Commit(event, effects or {}, is_known=effects is not None))
-        commits[node] = list(commits_by_gid.values())
+            commits[node].append(Commit(event, effects or {}, is_known=effects is not None))
     return commits
 
 

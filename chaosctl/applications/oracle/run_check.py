@@ -14,8 +14,18 @@ from chaosctl.analysis.history.event_types.runner import UnlabelledTraffic
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, untested, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Harm,
+    passed,
+    untested,
+    violated,
+)
 from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.applications.oracle.rules.harm import DataHarm
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, suspect_of
 from chaosctl.applications.oracle.verdict.reviews import group_reviews
 from chaosctl.applications.oracle.verdict.write_coverage import WriteCoverage
@@ -24,11 +34,20 @@ from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 
+EFFECT_BY_HARM = {
+    DataHarm.LOST: "with acknowledged work lost",
+    DataHarm.DOUBLED: "with acknowledged work doubled",
+    DataHarm.WRONG: "with wrong data after an acknowledged request",
+    DataHarm.NOT_ATOMIC: "with a failed request partially applied",
+    DataHarm.OVERCOMPENSATED: "with more undone than had been done",
+    None: "with an outcome that no reference run had",
+}
+
 
 class Changes:
     """Gives the verdict of the oracle on the trials of one run. `DESCRIPTIONS` has the text for users."""
 
-    harm = Harm("work lost or doubled", counted_as=("lost-writes", "doubled-writes"), is_main=False)
+    harm = Harm("work lost or doubled", counted_as=("lost-writes",), is_main=False)
     timing = Timing.END_OF_RUN
     needs = ()
 
@@ -73,7 +92,12 @@ def _report(suspects: list[Suspect], info: RunInfo) -> CheckResult:
     if symptom.doubt:
         return as_suspected(untested(symptom.title, *evidence), symptom.doubt)
     why = " ".join([symptom.title, *symptom.advice])
-    return violated(why, *evidence, trials=len({each.name for each in suspects}))
+    finding = violated(why, *evidence, trials=len({each.name for each in suspects}))
+    if symptom.differences:
+        rows = (ComparedValue(line.name, line.expected, line.actual) for line in symptom.differences)
+        finding = finding.with_comparison("Data", *rows)
+    alike = {each.name for each in suspects if each.symptom.is_proven and each.symptom.harm is symptom.harm}
+    return finding.with_damage(Damage(len(alike), "trial", EFFECT_BY_HARM[symptom.harm]))
 
 
 def _pass_if_tested(reference: ReferenceBehavior, recording: Recording) -> CheckResult:

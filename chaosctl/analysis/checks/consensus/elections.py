@@ -38,7 +38,7 @@ from chaosctl.analysis.history.leadership import (
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, passed, violated
 
 
 class ElectionSafety:
@@ -79,6 +79,10 @@ def _second_leader(
     """
     why = f"{first.leader} and {second.leader} both became leader of term {second.term}."
     finding = violated(why, _claim_evidence(first), _claim_evidence(second))
+    claims: list[BecameLeader | LeaderSeen] = events_of(recording, BecameLeader, LeaderSeen)
+    leaders = {claim.leader for claim in claims if claim.term == second.term}
+    damage = Damage(len(leaders), "leader", f"elected in term {second.term}", times_ns=(second.time,))
+    finding = finding.about("term", second.term).with_damage(damage)
     # The periods in which the second node led, from its claim on. The first of them has the disputed term.
     periods = [each for each in terms_of(recording) if each.node == second.node and each.start_ns >= second.time]
     is_polled = recording.info.service.has_leader_request
@@ -110,7 +114,7 @@ class OneVoteATerm:
             first = votes.setdefault((vote.node, vote.term), vote)
             if first.candidate != vote.candidate:
                 why = f"{vote.node} voted twice in term {vote.term}: for {first.candidate} and {vote.candidate}."
-                return violated(why, _vote_evidence(first), _vote_evidence(vote))
+                return violated(why, _vote_evidence(first), _vote_evidence(vote)).about("term", vote.term)
         return passed("No node voted for two candidates in one term.", votes=len(votes))
 
 
@@ -193,7 +197,8 @@ class QuorumBacked:
                 victory = f"became leader of term {leader.term}"
                 counted = "" if leader.votes is None else f" and counted {', '.join(leader.votes)}"
                 why = f"{leader.node} {victory} with {len(backing)} of {lack.quorum} required votes."
-                return violated(why, event_evidence(leader, victory + counted), *map(_vote_evidence, backing))
+                finding = violated(why, event_evidence(leader, victory + counted), *map(_vote_evidence, backing))
+                return finding.about("term", leader.term)
         leader_count = sum(isinstance(event, BecameLeader) for event in events)
         members_changed = any(isinstance(event, MembersChanged) for event in events)
         enough = "the votes of a majority of its members" if members_changed else f"{quorum} votes"

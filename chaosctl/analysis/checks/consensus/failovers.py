@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consensus.tasks import TaskId
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
@@ -28,7 +29,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, passed, violated
 from chaosctl.faults.node_faults import Operator
 
 
@@ -49,11 +50,12 @@ class Obedience:
                 if event.epoch > highest.epoch:
                     highest = event
                 elif event.epoch < highest.epoch and isinstance(event, TaskStarted):
-                    return violated(
+                    finding = violated(
                         f"{node} started a task of epoch {event.epoch} after it had followed epoch {highest.epoch}.",
                         event_evidence(highest, f"followed epoch {highest.epoch}"),
                         event_evidence(event, f"started task {event.task} of epoch {event.epoch}"),
                     )
+                    return at_least_one(finding, "task of a stale leader", "started").about("task", event.task)
         return passed("No worker ran a task of an old leader.", acts=len(events))
 
 
@@ -96,14 +98,15 @@ class OneLeaderServes:
                     f"{task.finish.node} completed a task of epoch {task.finish.epoch} after"
                     f" {highest.finish.node} had completed one of epoch {highest.finish.epoch}."
                 )
-                return violated(why, *highest.evidence(), *task.evidence())
+                finding = violated(why, *highest.evidence(), *task.evidence())
+                return at_least_one(finding, "task of a stale leader", "completed").about("task", task.finish.task)
         return passed("No old leader completed a new task.", served=len(tasks))
 
 
 class RecoveryPoint:
     """A new leader knows every task that clients have an answer for."""
 
-    harm = Harm("finished task forgotten", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("finished task forgotten", counted_as=MISSING_WRITES, is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("serving"), Sent("task"))
 
@@ -189,4 +192,8 @@ def _report_forgotten_tasks(leader: Serving, newest_answer: Operation, answered_
         event_evidence(leader, f"began to lead epoch {leader.epoch} with {leader.done} completed tasks"),
         lost=answered_count - leader.done,
     )
-    return replace(finding, tells_loss=True)
+    damage = Damage(
+        answered_count - leader.done, "completed task", "forgotten", is_lower_bound=True, counted_as=MISSING_WRITES
+    )
+    row = ComparedValue(f"known to {leader.node}", f"at least {answered_count}", leader.done)
+    return replace(finding, tells_loss=True).with_damage(damage).with_comparison("Completed tasks", row)

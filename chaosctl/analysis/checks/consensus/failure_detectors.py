@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing, final_window_ns
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun
 from chaosctl.analysis.history.downtimes import unpaused_spans
@@ -124,7 +125,8 @@ def _report_undetected_crash(crash: _Crash) -> CheckResult:
     when = f"from {due_ns / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
     why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
     text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
-    return violated(why, timed_evidence(text, crash.down_ns))
+    finding = violated(why, timed_evidence(text, crash.down_ns))
+    return at_least_one(finding, "crashed node", "overlooked")
 
 
 def _report_lasting_suspicion(watch: Watch, end_ns: int) -> CheckResult:
@@ -134,4 +136,5 @@ def _report_lasting_suspicion(watch: Watch, end_ns: int) -> CheckResult:
     since_ns = next(start for start, end in watch.suspecting if start < end_ns <= end)
     why = f"At the end, {monitor} still suspects {watched}, although {watched} is running."
     evidence = timed_evidence(f"{monitor} began to suspect {watched}", since_ns, ", and never trusted it again")
-    return overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))
+    finding = overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))
+    return at_least_one(finding, "running node", "still suspected")

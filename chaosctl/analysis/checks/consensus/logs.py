@@ -13,6 +13,7 @@ first *appends* it to its log. Once the entry is *committed*, no leader may repl
 from collections import Counter, defaultdict
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, value_text
 from chaosctl.analysis.checks.needs import KnownQuorum, Reported
 from chaosctl.analysis.history.event_types.consensus import (
@@ -27,13 +28,13 @@ from chaosctl.analysis.history.event_types.consensus import (
 from chaosctl.analysis.history.events import events_of, iter_events, json_key
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, passed, violated
 
 
 class LogAgreement:
     """All nodes apply the same command at each index of the log, without gaps."""
 
-    harm = Harm("replicas that stay different", is_main=False)
+    harm = Harm("diverging logs", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Reported("applied"),)
 
@@ -52,10 +53,16 @@ class LogAgreement:
             first = by_index.setdefault(event.index, event)
             if json_key(first.command) != json_key(event.command):
                 why = f"Nodes applied two different commands at index {event.index}."
-                return violated(why, _applied_evidence(first), _applied_evidence(event))
+                finding = violated(why, _applied_evidence(first), _applied_evidence(event))
+                row = ComparedValue(f"on {event.node}", value_text(first.command), value_text(event.command))
+                finding = finding.about("log entry", event.index).with_comparison(
+                    f"Command at index {event.index}", row
+                )
+                return finding.with_damage(_conflicting_commands(recording))
             if previous_index is not None and event.index not in (previous_index, previous_index + 1):
                 why = f"{event.node} applied index {event.index} right after index {previous_index}."
-                return violated(why, _applied_evidence(event))
+                finding = violated(why, _applied_evidence(event))
+                return at_least_one(finding, "command", "applied out of order").about("log entry", event.index)
         return passed(
             "No two nodes applied different commands at one index.", indexes=len(by_index), applied=event_count
         )
@@ -77,7 +84,8 @@ class LogMatching:
             # an index and a term, and this loop compares them too. So equality extends to the start of the log.
             if json_key(first.command) != json_key(event.command) or first.before != event.before:
                 why = f"Two logs have entry {event.index} of term {event.term}, but their earlier entries differ."
-                return violated(why, _appended_evidence(first), _appended_evidence(event))
+                finding = violated(why, _appended_evidence(first), _appended_evidence(event))
+                return at_least_one(finding, "log", "diverged").about("log entry", event.index)
         return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=event_count)
 
 
@@ -110,6 +118,17 @@ class LeaderCompleteness:
         )
 
 
+def _conflicting_commands(recording: Recording) -> Damage:
+    """Count the indexes at which nodes applied different commands. Later commands may have hidden the difference."""
+    commands: dict[int, bytes] = {}
+    conflict_ns: dict[int, int] = {}
+    for event in iter_events(recording, CommandApplied):
+        command = json_key(event.command)
+        if commands.setdefault(event.index, command) != command:
+            conflict_ns.setdefault(event.index, event.time)
+    return Damage.of_cases(conflict_ns.values(), "log position", "applied with different commands")
+
+
 def _find_leader_without_entry(recording: Recording) -> CheckResult | None:
     """Find a leader whose log lacks an entry that was committed in an earlier term."""
     commit_groups = _earliest_commits_by_terms(recording)
@@ -119,11 +138,14 @@ def _find_leader_without_entry(recording: Recording) -> CheckResult | None:
             if committed_in >= leader.term or leader.has_run(term, commits[0].index, commits[-1].index):
                 continue
             if commit := next((commit for commit in commits if leader.term_at(commit.index) != term), None):
-                return violated(
+                finding = violated(
                     f"{leader.node} leads term {leader.term} without entry {commit.index} of term {term}, "
                     "which was committed.",
                     event_evidence(commit, f"knew that entry {commit.index} was committed"),
                     event_evidence(leader, f"became leader with a log of {leader.last} entries, without this one"),
+                )
+                return at_least_one(finding, "committed command", "missing on a new leader").about(
+                    "log entry", commit.index
                 )
     return None
 
@@ -175,10 +197,11 @@ def _find_premature_commit(recording: Recording, quorum: int) -> CheckResult | N
                         f"only {len(lack.backers)} of {lack.quorum} required nodes "
                         "had saved an entry of that term there or later"
                     )
-                    return violated(
+                    finding = violated(
                         f"{event.node} committed entry {event.index} too early: a later leader may lack it.",
                         event_evidence(event, f"committed entry {event.index} in term {event.by}, but {shortfall}"),
                     )
+                    return finding.about("log entry", event.index)
     return None
 
 

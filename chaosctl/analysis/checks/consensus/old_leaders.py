@@ -25,6 +25,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import client_name, event_evidence, operation_evidence, timed_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.history.calls import calls_of, successful_calls
@@ -35,7 +36,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, passed, violated
 from chaosctl.support.units import NS_PER_S
 
 
@@ -45,7 +46,7 @@ class OneEffectiveLeader:
     If clients only ask who leads, the term in the answers never decreases, and each term has one leader.
     """
 
-    harm = Harm("two leaders at work", counted_as=("damaging-writes",), is_main=False)
+    harm = Harm("two leaders at work", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("who-leads", "work"),)
 
@@ -113,11 +114,16 @@ def _judge_writes(recording: Recording) -> CheckResult:
     writes.sort(key=attrgetter("position"))
 
     highest = writes[0]
+    finding = None
+    stale_ns: dict[int, int] = {}  # By position.
     for write in writes:
         if write.token < highest.token:
             why = f"The resource accepted fencing token {write.token} after token {highest.token}."
-            return violated(why, highest.evidence(), write.evidence())
+            finding = finding or violated(why, highest.evidence(), write.evidence())
+            stale_ns.setdefault(write.position, write.source.time)
         highest = max(highest, write, key=attrgetter("token"))
+    if finding:
+        return finding.with_damage(Damage.of_cases(stale_ns.values(), "write of a stale leader", "accepted"))
     count = len({write.position for write in writes})
     return passed("The resource accepted all writes in the order of their fencing tokens.", work=count)
 
@@ -143,6 +149,8 @@ def _judge_answers(recording: Recording) -> CheckResult:
     newest: _WhoLeadsAnswer | None = None  # The answer with the highest term so far.
     newest_at_invocation: dict[int, _WhoLeadsAnswer | None] = {}  # By process: `newest` when it sent its open request.
     by_term: dict[int, _WhoLeadsAnswer] = {}
+    finding = None
+    rival_ns, stale_ns = [], []
     for row in recording.operations:
         if row.f != "who-leads":
             continue
@@ -151,15 +159,21 @@ def _judge_answers(recording: Recording) -> CheckResult:
         elif row.type == "ok" and row.process in newest_at_invocation:
             answer = _WhoLeadsAnswer(row.value["leader"], int(row.value["term"]), row)
             first = by_term.setdefault(answer.term, answer)
+            earlier = newest_at_invocation.pop(row.process)
             if first.leader != answer.leader:
                 why = f"Clients received two leaders for term {answer.term}."
-                return violated(why, first.evidence(), answer.evidence())
-
-            earlier = newest_at_invocation.pop(row.process)
-            if earlier and answer.term < earlier.term:
-                return _report_old_leader(earlier, answer)
+                finding = finding or violated(why, first.evidence(), answer.evidence()).about("term", answer.term)
+                rival_ns.append(row.time)
+            elif earlier and answer.term < earlier.term:
+                finding = finding or _report_old_leader(earlier, answer)
+                stale_ns.append(row.time)
             if newest is None or answer.term > newest.term:
                 newest = answer
+    if finding:
+        return finding.with_damage(
+            Damage.of_cases(rival_ns, "response", "with a second leader of one term"),
+            Damage.of_cases(stale_ns, "response", "with a stale leader"),
+        )
     return passed("No client received an old leader.", terms=len(by_term))
 
 
@@ -210,11 +224,12 @@ def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, L
 
 def _report_overlap(lease: LeaseAcquired, rival: LeaseAcquired) -> CheckResult:
     until_s = _expiry_ns(rival) / NS_PER_S
-    return violated(
+    finding = violated(
         f"{lease.node} held the lease under token {lease.term} while {rival.node} still held it.",
         event_evidence(rival, f"held it under token {rival.term} until {until_s:.3f} s, from"),
         event_evidence(lease, f"held it under token {lease.term}, from"),
     )
+    return at_least_one(finding, "lease", "held by two nodes at once")
 
 
 def _expiry_ns(lease: LeaseAcquired) -> int:

@@ -31,6 +31,7 @@ from typing import NamedTuple, Self
 import msgspec
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import (
     client_name,
     event_evidence,
@@ -56,7 +57,7 @@ from chaosctl.analysis.history.membership import is_possible_quorum
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
 
 
 class PromiseKept:
@@ -89,7 +90,8 @@ class OneValueABallot:
             is_other_proposer = isinstance(event, Proposed) and _incarnation_id(first) != _incarnation_id(event)
             if is_other_proposer or json_key(first.value) != json_key(event.value):
                 why = f"Two proposals used ballot {_ballot_text(event.ballot)}."
-                return violated(why, _proposal_evidence(first), _proposal_evidence(event))
+                finding = violated(why, _proposal_evidence(first), _proposal_evidence(event))
+                return finding.about("slot", event.slot)
         ballots = {(event.slot, event.ballot) for event in proposals}
         return passed("Every ballot had one proposer and one value.", ballots=len(ballots))
 
@@ -140,7 +142,12 @@ class Agreement:
             if json_key(first.value) != json_key(choice.value):
                 both = f"{value_text(first.value)} and {value_text(choice.value)}"
                 why = f"Two values were chosen for slot {choice.slot}: {both}."
-                return violated(why, *map(_source_evidence, (*first.sources, *choice.sources)))
+                finding = violated(why, *map(_source_evidence, (*first.sources, *choice.sources)))
+                values = {json_key(each.value) for each in choices if each.slot == choice.slot}
+                damage = Damage(
+                    len(values), "value", f"chosen for slot {choice.slot}", times_ns=(choice.sources[-1].time,)
+                )
+                return finding.about("slot", choice.slot).with_damage(damage)
         return passed("No slot had two chosen values.", slots=len(by_slot), choices=len(choices))
 
 
@@ -160,7 +167,8 @@ class Validity:
         for choice in choices:
             if json_key(choice.value) not in proposed:
                 why = f"{value_text(choice.value)} was chosen, but no client proposed it."
-                return violated(why, *map(_source_evidence, choice.sources))
+                finding = violated(why, *map(_source_evidence, choice.sources))
+                return at_least_one(finding, "value", "chosen without a proposal").about("slot", choice.slot)
         return passed("Every chosen value was proposed by a client.", choices=len(choices), proposed=len(proposed))
 
 
@@ -186,7 +194,10 @@ class LearnedIsChosen:
                 ballots = tally.ballots_for(event.slot, event.value)
                 if not any(is_possible_quorum(recording, {each.node for each in ballot}, quorum) for ballot in ballots):
                     why = f"{event.node} learned {value_text(event.value)} before {quorum} acceptors had accepted it."
-                    return violated(why, *map(_source_evidence, chain.from_iterable(ballots)), _source_evidence(event))
+                    finding = violated(
+                        why, *map(_source_evidence, chain.from_iterable(ballots)), _source_evidence(event)
+                    )
+                    return finding.about("slot", event.slot)
         if not learned_count:
             return too_few_operations(recording, "No node learned a value.")
         return passed("Every learned value had been chosen.", learned=learned_count)
@@ -218,7 +229,8 @@ def _find_broken_promise(node: str, events: list[Promised | Accepted]) -> CheckR
         if promise and event.ballot < promise.ballot:
             promised = f"promised ballot {_ballot_text(promise.ballot)}"
             why = f"{node} accepted ballot {_ballot_text(event.ballot)} after it had {promised}."
-            return violated(why, event_evidence(promise, promised), _proposal_evidence(event))
+            finding = violated(why, event_evidence(promise, promised), _proposal_evidence(event))
+            return finding.about("slot", event.slot)
     return None
 
 

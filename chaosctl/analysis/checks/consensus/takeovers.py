@@ -26,7 +26,7 @@ from chaosctl.analysis.history.steps import first_tries
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Harm, passed, untested, violated
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 POLLING_MARGIN_NS = 300 * NS_PER_MS
@@ -158,7 +158,9 @@ def _find_lasting_overlap(
             claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]
             evidence = [timed_evidence(f"{term.node} became leader", term.start_ns) for term in claims]
             why = f"{_describe(overlap)}, until recovery_timeout was over."
-            return _unless_machine_was_busy(violated(why, *evidence), recording, since_ns, overlap.end_ns)
+            damage = Damage(len(overlap.nodes), "leader", "in a lasting split brain", times_ns=(overlap.start_ns,))
+            finding = violated(why, *evidence).with_damage(damage)
+            return _unless_machine_was_busy(finding, recording, since_ns, overlap.end_ns)
     return None
 
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, missing_at_end
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
@@ -25,7 +26,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
 from chaosctl.support.units import to_ns
 
 TaskId = str
@@ -38,7 +39,7 @@ _Proof = Operation | TaskAccepted
 class NoTaskLost:
     """At the end, every answered or accepted task is done."""
 
-    harm = Harm("task lost", counted_as=("lost-writes",))
+    harm = Harm("task lost", counted_as=MISSING_WRITES)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("task"), CompleteRun())
@@ -73,11 +74,17 @@ class OneEffectATask:
 
     def judge(self, recording: Recording) -> CheckResult:
         by_task: dict[TaskId, _CountedRun] = {}
+        second_runs: dict[TaskId, _CountedRun] = {}
         for counted_run in _counted_runs(recording):
             first = by_task.setdefault(counted_run.task, counted_run)
             if first.run != counted_run.run:
-                why = f"Task {counted_run.task} took effect twice: runs {first.run} and {counted_run.run}."
-                return violated(why, first.evidence, counted_run.evidence)
+                second_runs.setdefault(counted_run.task, counted_run)
+        if second_runs:
+            task, second = next(iter(second_runs.items()))
+            why = f"Task {task} took effect twice: runs {by_task[task].run} and {second.run}."
+            times_ns = (run.evidence.time_ns or 0 for run in second_runs.values())
+            damage = Damage.of_cases(times_ns, "task", "applied more than once", out_of=len(by_task))
+            return violated(why, by_task[task].evidence, second.evidence).about("task", task).with_damage(damage)
         if not by_task:
             return too_few_operations(recording, "No task was done.")
         return passed("No task took effect twice.", tasks=len(by_task), started=len(events_of(recording, TaskStarted)))
@@ -92,10 +99,12 @@ def _report_lost_tasks(recording: Recording, audit: Call, missing: dict[TaskId, 
     if isinstance(proof, Operation):
         why = f"Task {task} was answered, but the final audit does not list it."
         finding = violated(why, operation_evidence(proof, f"task {task} was answered"), listing, lost=len(missing))
-        return replace(finding, tells_loss=True)
+        answered_ns = (each.time for each in missing.values() if isinstance(each, Operation))
+        return replace(finding, tells_loss=True).about("task", task).with_damage(missing_at_end(answered_ns, "task"))
     why = f"Task {task} was accepted, but the final audit does not list it."
     finding = violated(why, event_evidence(proof, f"accepted task {task}"), listing, unfinished=len(missing))
-    finding = replace(finding, harm=Harm("accepted task never done"))
+    damage = Damage.of_cases((each.time for each in missing.values()), "accepted task", "never done")
+    finding = finding.about("task", task).with_damage(damage)
 
     # No client has an answer, so the task may only wait in a queue. Workers drain that even when no client waits.
     clients_gone_ns = recording.info.end_ns + to_ns(recording.info.timeout)

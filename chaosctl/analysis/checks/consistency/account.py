@@ -21,6 +21,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSED_WRITES, MISSING_WRITES, at_least_one, missing_at_end
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
@@ -29,7 +30,7 @@ from chaosctl.analysis.history.event_types.storage import Discarded, EntriesSave
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, Rank, passed, violated
 
 ENTRY_OPERATIONS = ("deposit", "withdraw")
 MAX_SHOWN_LOST_ENTRIES = 5
@@ -38,7 +39,7 @@ MAX_SHOWN_LOST_ENTRIES = 5
 class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
-    harm = Harm("write lost", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("write lost", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
@@ -91,7 +92,7 @@ class AcknowledgedCopied:
 class StatementOrder:
     """Every answer fits the order of the final statement: the account was linearizable."""
 
-    harm = Harm("wrong answer", counted_as=("lost-writes", "stale-reads"), is_main=False)
+    harm = Harm("wrong answer", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
 
@@ -110,7 +111,8 @@ class StatementOrder:
             *_find_refused_but_listed(recording, longest),
         ]
         if violations:
-            return violated(violations[0].why, *violations[0].evidence, problems=len(violations))
+            finding = violated(violations[0].why, *violations[0].evidence, problems=len(violations))
+            return finding.with_damage(*violations[0].damage)
         if not _answers(recording):
             return too_few_operations(recording, "No client received a balance.")
         return passed("The final statement matches every answer.", entries=len(longest.entries))
@@ -144,7 +146,10 @@ class NeverOverdrawn:
             if total > available
         ]
         why = f"Clients withdrew {withdrawn}, but opening balance and deposits add up to only {available}."
-        return violated(why, *uncovered[:MAX_EXAMPLES], withdrawn=withdrawn, available=available)
+        finding = violated(why, *uncovered[:MAX_EXAMPLES], withdrawn=withdrawn, available=available)
+        damage = Damage(withdrawn - available, "unit of money", "overdrawn")
+        row = ComparedValue("withdrawn", f"at most {available}", withdrawn)
+        return finding.with_damage(damage).with_comparison("Money", row)
 
 
 # Entries and statements.
@@ -219,7 +224,8 @@ def _report_lost_entries(
         lost=len(lost),
         acknowledged=acknowledged_count,
     )
-    return replace(finding, tells_loss=True)
+    damage = missing_at_end((call.ended_ns for call in lost), "write")
+    return replace(finding, tells_loss=True).with_damage(damage)
 
 
 def _discard_evidence(recording: Recording, entry: _AccountEntry) -> list[Evidence]:
@@ -259,9 +265,11 @@ def _find_inconsistent_statements(statements: list[_Statement], longest: _Statem
     """Find statements that are not a prefix of the longest one, or that repeat an entry."""
     for statement in statements:
         if statement.entries != longest.entries[: len(statement.entries)]:
-            yield violated("The final statements of two nodes differ.", statement.evidence(), longest.evidence())
+            finding = violated("The final statements of two nodes differ.", statement.evidence(), longest.evidence())
+            yield at_least_one(finding, "replica", "with a different final statement")
         if len({entry.number for entry in statement.entries}) < len(statement.entries):
-            yield violated("The final statement lists an entry twice.", statement.evidence())
+            finding = violated("The final statement lists an entry twice.", statement.evidence())
+            yield at_least_one(finding, "write", "applied twice")
 
 
 def _find_inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
@@ -288,7 +296,8 @@ def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) 
     else:
         return
     why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {contradiction}."
-    yield violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
+    finding = violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
+    yield at_least_one(finding, "response", "at odds with the final statement", MISSING_WRITES)
 
 
 def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
@@ -303,11 +312,12 @@ def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[Che
     preceding = (answer for answer in reversed(advancing_answers) if answer.last.time < call.invoked.time)
     earlier = next(preceding, None)
     if earlier and entries_seen < _place(earlier):
-        yield violated(
+        finding = violated(
             f"An answer is older than an earlier answer: {_answer_text(call)}.",
             operation_evidence(earlier.last, _answer_text(earlier)),
             operation_evidence(call.last, _answer_text(call)),
         )
+        yield at_least_one(finding, "response", "stale", MISSED_WRITES)
 
 
 def _find_refused_but_listed(recording: Recording, statement: _Statement) -> Iterator[CheckResult]:
@@ -317,7 +327,8 @@ def _find_refused_but_listed(recording: Recording, statement: _Statement) -> Ite
         if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "fail" and _entry_of(call).number in listed:
             refusal = f"{call.last.node} refused {_entry_text(call)}"
             why = f"{refusal}, but the final statement lists it."
-            yield violated(why, operation_evidence(call.last, refusal), statement.evidence())
+            finding = violated(why, operation_evidence(call.last, refusal), statement.evidence())
+            yield at_least_one(finding, "rejected write", "applied")
 
 
 # Wording.

@@ -13,6 +13,7 @@ import msgspec
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.replicas import read_summary
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.history.calls import calls_of
@@ -57,7 +58,8 @@ def _find_revived_version(recording: Recording) -> CheckResult | None:
         version = json_key(event.version)
         if version in replaced[stored_key]:
             why = f"{event.node} returned to a version of key {event.key} that it had replaced."
-            return violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
+            finding = violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
+            return at_least_one(finding, "replaced version", "stored again")
         if stored_key in current and current[stored_key] != version:
             replaced[stored_key].add(current[stored_key])
         current[stored_key] = version
@@ -75,11 +77,12 @@ def _find_revived_write(recording: Recording) -> CheckResult | None:
 
         for read in calls_of(recording, "read"):  # A successful read has the result [key, value].
             if read.invoked.time > event.time and read.result and _hashable_write(*read.result) in discarded:
-                return violated(
+                finding = violated(
                     f"{event.node} had discarded a write, but {read_summary(read)}.",
                     event_evidence(event, "discarded it"),
                     operation_evidence(read.last, read_summary(read)),
                 )
+                return at_least_one(finding, "discarded write", "read again")
     return None
 
 

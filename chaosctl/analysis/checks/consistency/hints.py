@@ -16,6 +16,7 @@ from collections.abc import Iterator
 import msgspec
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.history.event_types.storage import HandedBack
@@ -51,13 +52,14 @@ class HintsDelivered:
             key = str(body["key"]).removeprefix("key/")  # Messages name key "x" as "key/x", but events as "x".
             last_delivery_ns = delivered_ns.get((node, home, key))
             if last_delivery_ns is None or last_delivery_ns < hint.time:
-                return overdue(
+                finding = overdue(
                     f"{node} confirmed that it keeps a write of key {key} for {home}, but never delivered it.",
                     timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
                     since_ns=hint.time,
                     waits_for=(node, home),
                     needs_ns=_handoff_ns(recording),
                 )
+                return at_least_one(finding, "hinted write", f"never handed off to {home}")
         why = f"Nodes delivered every write that they had kept for another node by {settled_ns / NS_PER_S:.3f} s."
         return passed(why if hints else "No node had a write of another node to deliver.", hints=len(hints))
 

@@ -17,6 +17,7 @@ from collections.abc import Hashable, Iterator
 from dataclasses import replace
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.linearizability.linearizable import Linearizable
@@ -26,7 +27,14 @@ from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility.registers import eventually_lost, split_key_value
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, passed, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Harm,
+    Rank,
+    most_severe,
+    passed,
+    violated,
+)
 
 _Writes = defaultdict[Hashable, dict[bytes, list[Call]]]
 """The writes that may have taken effect, by key and by the JSON of their value, oldest first."""
@@ -65,7 +73,7 @@ class EventualReads:
     - With `promise = "cache"`, the only rule is that reads return written values.
     """
 
-    harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("wrong answer", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
@@ -75,7 +83,8 @@ class EventualReads:
         hits = [read for read in successful_calls(recording, "read") if not _is_miss(read)]
         for read in hits:
             if not _was_written(read, writes):
-                return _report_wrong_read(read, "no client had written that")
+                finding = _report_wrong_read(read, "no client had written that")
+                return at_least_one(finding, "read", "with a value that no client wrote")
 
         # A cache may drop any key at any time, so its final reads need not agree.
         if "cache" not in recording.info.contract.promises:
@@ -119,14 +128,16 @@ def _final_read_violations(recording: Recording, finals: list[Call]) -> Iterator
         key, _value = read.result
         first_read = first_reads.setdefault(key, read)
         if first_read.result != read.result:
-            yield _report_wrong_read(
+            finding = _report_wrong_read(
                 read, f"{first_read.last.node} returned {value_text(first_read.result[1])} at the end"
             )
+            yield at_least_one(finding, "key", "still different between replicas")
     for stale_read, write in eventually_lost(recording, *split_key_value(recording)):
         newer_value = write.value.decode() if isinstance(write.value, bytes) else value_text(write.value)
-        yield _report_wrong_read(
+        finding = _report_wrong_read(
             stale_read.call, f"{write.call.last.node} had acknowledged the newer value {newer_value}"
         )
+        yield at_least_one(finding, "acknowledged write", "missing from a final read", MISSING_WRITES)
 
 
 def _report_wrong_read(read: Call, objection: str) -> CheckResult:

@@ -23,6 +23,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one, missing_at_end
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
@@ -32,7 +33,15 @@ from chaosctl.analysis.history.events import events_of, json_key, was_emitted
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.registers import encoded_siblings, final_values, with_ancestors
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, passed, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Damage,
+    Harm,
+    Rank,
+    most_severe,
+    passed,
+    violated,
+)
 
 
 class Convergence:
@@ -49,8 +58,10 @@ class Convergence:
 
         if violation := _find_agreement_on_unwritten_value(recording, reads_by_key):
             return violation
-        if longest_overdue := most_severe(_find_diverged_keys(recording, reads_by_key)):
-            return longest_overdue
+        diverged = list(_find_diverged_keys(recording, reads_by_key))
+        if longest_overdue := most_severe(diverged):
+            damage = Damage(len(diverged), "key", "still different between replicas", out_of=len(reads_by_key))
+            return longest_overdue.with_damage(damage)
 
         compared_keys = sum(len({read.invoked.node for read in reads}) > 1 for reads in reads_by_key.values())
         if not compared_keys:
@@ -68,7 +79,7 @@ class NoLostUpdate:
     - Register: a value may disappear only if the store reports that a write replaced it (event `replaced`).
     """
 
-    harm = Harm("write lost", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("write lost", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
@@ -83,17 +94,18 @@ class NoLostUpdate:
         if successful_calls(recording, "write") and not was_emitted(recording, "replaced"):
             return not_applicable(recording, "The store does not report which values a write replaced.")
 
-        losses = [
-            *_find_lost_elements(recording, finals),
-            *_find_lost_writes(recording),
-            *_find_wrong_sums(recording, finals),
-        ]
+        missing = [*_find_lost_elements(recording, finals), *_find_lost_writes(recording)]
+        wrong_sums = list(_find_wrong_sums(recording, finals))
+        losses = missing + wrong_sums
         if not losses:
             return passed("No final read lacks an acknowledged update.", updates=update_count)
         further_losses = f" {len(losses) - 1} more updates are missing." if len(losses) > 1 else ""
         evidence = (operation_evidence(loss.call.last, loss.text) for loss in losses[:MAX_EXAMPLES])
         finding = violated(f"{losses[0].text}.{further_losses}", *evidence, lost=len(losses))
-        finding = replace(finding, tells_loss=True)
+        finding = replace(finding, tells_loss=True).with_damage(
+            missing_at_end((loss.since_ns for loss in missing), "write"),
+            Damage(len(wrong_sums), "final read", "with a wrong sum", out_of=len(finals), counted_as=MISSING_WRITES),
+        )
         return overdue_in_final_read(recording, finals[0], losses[0].since_ns, finding)
 
 
@@ -144,7 +156,8 @@ def _find_agreement_on_unwritten_value(recording: Recording, reads_by_key: _Read
         key, value = read.result
         if any((json_key(key), sibling) not in written_pairs for sibling in encoded_siblings(value)):
             why = f"No client wrote the value that all replicas have at the end: {read_text(read)}."
-            return violated(why, operation_evidence(read.last, read_text(read)))
+            finding = violated(why, operation_evidence(read.last, read_text(read)))
+            return at_least_one(finding, "key", "left with a value that no client wrote")
     return None
 
 
@@ -172,11 +185,12 @@ def _report_divergence(*reads: Call) -> CheckResult:
 def _report_resurrection(removal: Call, read: Call, element: object) -> CheckResult:
     key, _elements = read.result
     removed = f"{client_name(removal.invoked)} removed {value_text(element)} from key {value_text(key)}"
-    return violated(
+    finding = violated(
         f"{removed}, but {read.invoked.node} returned it.",
         operation_evidence(removal.last, "the removal was acknowledged"),
         operation_evidence(read.last, read_summary(read)),
     )
+    return at_least_one(finding, "removed element", "back in the set")
 
 
 # Lost updates in sets, registers and counters.

@@ -20,6 +20,8 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.objects import has_keys
 from chaosctl.analysis.checks.evidence import call_text, count_text, operation_evidence
@@ -29,7 +31,7 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Harm, passed, violated
 
 READS = ("read", "get")
 
@@ -70,12 +72,30 @@ Session = list[Access]
 """The successful reads and writes of one process, in order."""
 
 
+class _StaleAccess(NamedTuple):
+    """A read that violates a guarantee, and the earlier calls that required a newer version."""
+
+    read: Access
+    witnesses: tuple[Call, ...]
+    complaint: str
+
+    def violation(self) -> CheckResult:
+        evidence = []
+        for call in (*self.witnesses, self.read.call):
+            key, _value = _split_key(call.invoked.value, keyed=self.read.key is not None)
+            evidence.append(operation_evidence(call.last, call_text(call, key)))
+        finding = violated(f"{call_text(self.read.call, self.read.key)}, {self.complaint}.", *evidence)
+        return finding.about("operation", self.read.call.invoked.index)
+
+
 class SessionGuarantee:
     """Base class of the four checks."""
 
     timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
     guarantee_text: ClassVar[str]
+    damage_text: ClassVar[str]
+    """What is wrong with the reads that violate it. Their count is a lower bound, as not all versions have an order."""
 
     def __init__(self, model: Model | None = None) -> None:
         self._model = model
@@ -85,18 +105,18 @@ class SessionGuarantee:
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
         history = _SessionHistory(recording, self._model or Register())
 
-        read_count = 0
-        for violation in self.judge_reads(history.sessions):
-            if violation:
-                return violation
-            read_count += 1
+        results = list(self.judge_reads(history.sessions))
+        read_count = len(results)
+        if stale := [each for each in results if each is not None]:
+            damage = Damage.of_cases((each.read.call.ended_ns for each in stale), "read", self.damage_text)
+            return stale[0].violation().with_damage(replace(damage, is_lower_bound=True))
         if not read_count:
             why = "Nothing was compared: no read came after anything that it had to show."
             return too_few_operations(recording, why)
         why = f"{count_text(read_count, 'read')} compared: {self.guarantee_text}."
         return passed(why, reads=read_count, ambiguous=history.ambiguous_count)
 
-    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         """Yield one item per read that the guarantee constrains: its violation, or None if the read is right.
 
         `judge` counts the items, because a history without any such read proves nothing.
@@ -109,8 +129,9 @@ class ReadYourWrites(SessionGuarantee):
 
     harm = Harm("client that missed its own write", is_main=False)
     guarantee_text = "every process read its own writes"
+    damage_text = "older than the client's own write"
 
-    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         for session in sessions:
             own_writes = _LowerBounds()
             for access in session:
@@ -128,12 +149,13 @@ class MonotonicReads(SessionGuarantee):
 
     harm = Harm("read that went back in time", is_main=False)
     guarantee_text = "no process read anything older than before"
+    damage_text = "older than the client's earlier read"
 
-    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         for session in sessions:
             yield from self._judge_session([access for access in session if not access.is_write])
 
-    def _judge_session(self, reads: list[Access]) -> Iterator[CheckResult | None]:
+    def _judge_session(self, reads: list[Access]) -> Iterator[_StaleAccess | None]:
         """Check that no read falls behind an earlier one, or returns to a version that the session saw replaced.
 
         The second rule covers versions of different writers, whose order we do not know. If a session reads 1, 2 and
@@ -162,8 +184,9 @@ class MonotonicWrites(SessionGuarantee):
     """If you see a write of a client, you also see its earlier writes."""
 
     guarantee_text = "every process's writes were seen in its order"
+    damage_text = "with one client's writes out of order"
 
-    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         dependencies_by_write = _dependencies_of_writes(sessions, on="writes")
         yield from _judge_dependent_reads(
             sessions, dependencies_by_write, "although it had seen a later write of the same client"
@@ -177,8 +200,9 @@ class WritesFollowReads(SessionGuarantee):
     """
 
     guarantee_text = "every write was seen after what its writer had read"
+    damage_text = "with a write, but without what its writer had read"
 
-    def judge_reads(self, sessions: list[Session]) -> Iterator[CheckResult | None]:
+    def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         dependencies_by_write = _dependencies_of_writes(sessions, on="reads")
         yield from _judge_dependent_reads(
             sessions, dependencies_by_write, "although it had seen a write that followed a newer value"
@@ -247,7 +271,7 @@ def _dependencies_of_writes(sessions: list[Session], *, on: Literal["writes", "r
 
 def _judge_dependent_reads(
     sessions: list[Session], dependencies_by_write: dict[Version, _Dependencies], complaint: str
-) -> Iterator[CheckResult | None]:
+) -> Iterator[_StaleAccess | None]:
     """Check that a session that has seen a write also sees what the write depends on."""
     for session in sessions:
         required = _LowerBounds()
@@ -269,15 +293,9 @@ def _require_predecessors(required: _LowerBounds, dependencies: _Dependencies, r
             required.add(earlier.key, version, witnesses)
 
 
-def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> CheckResult | None:
-    """Report a read as stale if `witnesses` required a newer version. Return None if there are none."""
-    if not witnesses:
-        return None
-    evidence = []
-    for call in (*witnesses, read.call):
-        key, _value = _split_key(call.invoked.value, keyed=read.key is not None)
-        evidence.append(operation_evidence(call.last, call_text(call, key)))
-    return violated(f"{call_text(read.call, read.key)}, {complaint}.", *evidence)
+def _judge_read(read: Access, witnesses: _Witnesses, complaint: str) -> _StaleAccess | None:
+    """Return a read as stale if `witnesses` required a newer version, or None if there are none."""
+    return _StaleAccess(read, witnesses, complaint) if witnesses else None
 
 
 # From a history to its sessions.

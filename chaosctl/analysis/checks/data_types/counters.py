@@ -9,9 +9,11 @@ Unlike Maelstrom's check, it also requires each earlier read to be within what t
 """
 
 from bisect import bisect_right
+from collections.abc import Iterable
 from itertools import accumulate
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSED_WRITES, MISSING_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import operation_evidence, responder_name, value_text
 from chaosctl.analysis.checks.final_reads import (
     final_reads_of,
@@ -25,7 +27,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_final_reads
-from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Harm, Rank, passed, violated
 
 MAX_SUMS = 100_000
 """Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
@@ -38,7 +40,7 @@ class CounterSums:
     between the lowest and the highest sum of the adds that were sent by then.
     """
 
-    harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("wrong answer", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
@@ -58,7 +60,7 @@ class CounterSums:
 class CounterCurrent:
     """A read of a growing counter includes every add that was acknowledged or read before."""
 
-    harm = Harm("wrong answer", counted_as=("lost-writes", "stale-reads"), is_main=False)
+    harm = Harm("wrong answer", counted_as=MISSED_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Succeeded("read"))
@@ -86,7 +88,11 @@ def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) 
         if isinstance(read.result, bool) or not low <= read.result <= high:
             answer = value_text(read.result)
             why = f"{responder_name(read)} returned {answer}, but the adds sent by then allow only {low} to {high}."
-            return violated(why, operation_evidence(read.last, f"{responder_name(read)} answered {answer}"))
+            finding = violated(why, operation_evidence(read.last, f"{responder_name(read)} answered {answer}"))
+            row = ComparedValue(f"on {responder_name(read)}", f"{low} to {high}", answer)
+            return at_least_one(finding, "read", _deviation_text(read.result, (low, high))).with_comparison(
+                "Counter", row
+            )
     return None
 
 
@@ -121,10 +127,22 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
             evidence = operation_evidence(read.last, f"{node} answered {read.result}")
             # The last add may still be on its way to this node, so the result depends on how much time it had.
             added_ns = max(call.last.time for call in adds if call.outcome == "ok")
-            return overdue_in_final_read(recording, read, added_ns, violated(why, evidence, **counts))
+            finding = violated(why, evidence, **counts)
+            finding = at_least_one(finding, "final read", _deviation_text(read.result, possible_sums), MISSING_WRITES)
+            if not optional and isinstance(total + read.result, int):
+                finding = finding.with_comparison("Final counter", ComparedValue(f"on {node}", total, read.result))
+            return overdue_in_final_read(recording, read, added_ns, finding)
     if unread:
         return too_few_final_reads(recording, why_unread(unread))
     return passed(f"The final reads have every acknowledged add, and all {len(reads)} reads are in bounds.", **counts)
+
+
+def _deviation_text(found: int, allowed: Iterable[int]) -> str:
+    """Return how far a wrong sum is from the nearest allowed one, such as "too high by 3"."""
+    if isinstance(found, bool):
+        return "without a number"
+    nearest = min(allowed, key=lambda value: abs(value - found))
+    return f"too high by {found - nearest}" if found > nearest else f"too low by {nearest - found}"
 
 
 def _possible_sums(base: int, optional: list[int]) -> set[int] | None:
@@ -170,5 +188,7 @@ def _find_stale_read(initial: int, adds: list[Call], reads: list[Call]) -> Check
             case "read", "invoke" if call.result < lowest:
                 answer = f"{call.last.node} returned {call.result}"
                 why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
-                return violated(why, operation_evidence(call.last, answer))
+                finding = violated(why, operation_evidence(call.last, answer))
+                compared = ComparedValue(f"on {call.last.node}", f"at least {lowest}", value_text(call.result))
+                return at_least_one(finding, "read", "stale", MISSED_WRITES).with_comparison("Counter", compared)
     return None

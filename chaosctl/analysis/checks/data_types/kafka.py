@@ -25,7 +25,10 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import operation_evidence, value_text
 from chaosctl.analysis.checks.final_reads import marks_final_reads, result_of_prefix
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
@@ -53,7 +56,7 @@ class Kafka:
     If a message was sent after another one was acknowledged, its offset must be higher.
     """
 
-    harm = Harm("message lost or skipped", counted_as=("lost-writes",))
+    harm = Harm("message lost or skipped", counted_as=MISSING_WRITES)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("send"), Succeeded("poll"), CompleteRun())
     compares_final_reads = True
@@ -62,7 +65,7 @@ class Kafka:
         history = _LogHistory(recording)
         counts = {"messages": len(history.acknowledged_sends), "polls": len(history.polls)}
         if violation := next(history.violations(), None):
-            return violated(violation.why, *violation.evidence, **counts)
+            return replace(violation, counts=counts)
         if recording.info.setup.is_counterexample:
             return result_of_prefix(history.polls)
         why = history.why_final_polls_incomplete(recording)
@@ -138,10 +141,10 @@ class _LogHistory:
                 send = sends.get((key, json_key(value)))
                 if send is None or send.invoked.index > poll.last.index:
                     why = f"Log {key} has {value_text(value)} at offset {offset}, but no client had sent it there."
-                    yield _violation(why, poll)
+                    yield at_least_one(_violation(why, poll), "message", "delivered, but never sent")
                 elif send.outcome == "fail":
                     why = f"Log {key} has {value_text(value)}, but {send.last.node or 'the log'} had refused it."
-                    yield _violation(why, send, poll)
+                    yield at_least_one(_violation(why, send, poll), "rejected message", "delivered")
 
     def _find_conflicting_offsets(self) -> Iterator[CheckResult]:
         """Find two messages that have the same offset, or a message that appears at two offsets."""
@@ -152,12 +155,13 @@ class _LogHistory:
             first = by_offset.setdefault((key, offset), message)
             if json_key(first.value) != json_key(value):
                 both = f"{value_text(first.value)} and {value_text(value)}"
-                yield _violation(f"Two messages have offset {offset} in log {key}: {both}.", first.call, call)
+                finding = _violation(f"Two messages have offset {offset} in log {key}: {both}.", first.call, call)
+                yield at_least_one(finding, "offset", "given to two messages")
 
             first = by_value.setdefault((key, json_key(value)), message)
             if first.offset != offset:
                 why = f"{value_text(value)} is twice in log {key}, at offsets {first.offset} and {offset}."
-                yield _violation(why, first.call, call)
+                yield at_least_one(_violation(why, first.call, call), "message", "duplicated")
 
     def _find_skipped_messages(self) -> Iterator[CheckResult]:
         """Find polls that are out of order, or leave out a message before the last that they return."""
@@ -173,7 +177,8 @@ class _LogHistory:
         start = poll.invoked.value.get(key, 0)
         if offsets != sorted(set(offsets)) or offsets[0] < start:
             shown = ", ".join(map(str, offsets[:MAX_SHOWN_OFFSETS]))
-            yield _violation(f"A poll of log {key} from offset {start} returned offset {shown}.", poll)
+            finding = _violation(f"A poll of log {key} from offset {start} returned offset {shown}.", poll)
+            yield at_least_one(finding, "poll", "out of order")
             return
 
         # A poll may stop early, so it must have only the known offsets between its start and its own last message.
@@ -182,7 +187,7 @@ class _LogHistory:
         expected = known_offsets[low:high]
         for offset in sorted(set(expected) - set(offsets)):
             why = f"A poll from offset {start} skipped offset {offset} of log {key}."
-            yield _violation(why, self.first_shown_by[key][offset], poll)
+            yield at_least_one(_violation(why, self.first_shown_by[key][offset], poll), "message", "skipped by a poll")
 
     def _find_reordered_messages(self) -> Iterator[CheckResult]:
         """Find a message that was sent after another message was acknowledged, and yet got the lower offset."""
@@ -197,7 +202,7 @@ class _LogHistory:
                         highest = earlier
                 if highest is not None and highest.offset > sent.offset:
                     why = f"Log {key} has a new message at offset {sent.offset}, before older ones."
-                    yield _violation(why, highest.call, sent.call)
+                    yield at_least_one(_violation(why, highest.call, sent.call), "message", "out of order")
 
     def _find_lost_messages(self) -> Iterator[CheckResult]:
         """Find acknowledged messages that lie beyond the end of a node's log, according to its final polls."""
@@ -210,7 +215,8 @@ class _LogHistory:
                 covering = [poll for poll in polls if key in poll.invoked.value and poll.invoked.value[key] <= offset]
                 if covering and not covering[-1].result.get(key):
                     why = f"{node} lost the acknowledged message {value_text(value)}, at offset {offset} of log {key}."
-                    yield _violation(why, send, covering[-1])
+                    finding = _violation(why, send, covering[-1])
+                    yield at_least_one(finding, "acknowledged message", "missing from a final poll", MISSING_WRITES)
 
     # Committed offsets.
 
@@ -223,7 +229,7 @@ class _LogHistory:
             for key, offset in listing.result.items():
                 if (key, offset) not in committed:
                     why = f"Offset {offset} of log {key} counts as committed, but no client had committed it."
-                    yield _violation(why, listing)
+                    yield at_least_one(_violation(why, listing), "offset", "committed by no client")
 
     def _find_forgotten_commits(self) -> Iterator[CheckResult]:
         """Find a final listing below the highest acknowledged commit."""
@@ -255,7 +261,7 @@ class _LogHistory:
         highest_offset = max(acknowledged)
         if listed_offset < highest_offset and listed_offset not in unanswered:
             why = f"{node} forgot the committed offset {highest_offset} of log {key}."
-            yield _violation(why, acknowledged[highest_offset], listing)
+            yield at_least_one(_violation(why, acknowledged[highest_offset], listing), "committed offset", "lost")
 
     def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
         """Group final reads by node. If the history marks none, they are the reads after the last send or commit."""

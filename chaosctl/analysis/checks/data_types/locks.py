@@ -18,12 +18,21 @@ from collections.abc import Iterator
 from itertools import zip_longest
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import operation_evidence
 from chaosctl.analysis.checks.needs import Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Evidence,
+    Harm,
+    Rank,
+    passed,
+    untested,
+    violated,
+)
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
@@ -95,7 +104,8 @@ class FreeLockGranted:
                 if not unused_excuses:
                     node = call.last.node
                     why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
-                    return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
+                    finding = violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
+                    return at_least_one(finding, "request", "rejected although the lock was free")
                 unused_excuses -= 1
                 is_excused = True
         refusal_count = sum(call.last.refused for call in acquires)
@@ -173,7 +183,8 @@ def _find_two_holders(grants: list[Call], releases: dict[str, Call], lease_ns: i
     for grant in grants:
         if grant.last.time < held_until_ns:
             why = f"{_owner(grant)} acquired the lock while {_owner(holder)} still held it."
-            return violated(why, _grant_evidence(holder), _grant_evidence(grant))
+            finding = violated(why, _grant_evidence(holder), _grant_evidence(grant))
+            return at_least_one(finding, "lock", "held twice")
 
         end_ns = grant.invoked.time + lease_ns
         if release := releases.get(_owner(grant)):
@@ -192,7 +203,8 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
         if release and release.outcome == "fail" and release.last.time < earliest_expiry_ns:
             why = f"{_owner(grant)} held the lock, but {release.last.node} refused its release: {release.error}."
             refusal = operation_evidence(release.last, f"{release.last.node} refused the release")
-            return violated(why, _grant_evidence(grant), refusal)
+            finding = violated(why, _grant_evidence(grant), refusal)
+            return at_least_one(finding, "holder of the lock", "forgotten")
     return None
 
 
@@ -232,7 +244,8 @@ def _token_violation(earlier: Call, later: Call, comparison: str) -> CheckResult
     evidence = [
         operation_evidence(call.last, f"{_owner(call)} got token {call.result['token']}") for call in (earlier, later)
     ]
-    return violated(f"{_owner(later)} got {comparison} {_owner(earlier)}, an earlier owner.", *evidence)
+    finding = violated(f"{_owner(later)} got {comparison} {_owner(earlier)}, an earlier owner.", *evidence)
+    return at_least_one(finding, "fencing token", "no higher than an earlier one")
 
 
 def _find_repeated_token(grants: list[Call]) -> CheckResult | None:

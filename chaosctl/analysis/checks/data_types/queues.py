@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.consistency.objects import has_keys, objects_of
+from chaosctl.analysis.checks.damage import MISSING_WRITES
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, caller_name, operation_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model, Queue
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
@@ -37,7 +38,16 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_answers, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, untested, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Damage,
+    Evidence,
+    Harm,
+    Rank,
+    passed,
+    untested,
+    violated,
+)
 
 EMPTY_QUEUE_ERROR = re.compile(r"(queue.?(is.)?)?empty|empty.?queue|exhausted|no.?messages?|nothing", re.IGNORECASE)
 """The whole errors with which a dequeue reports an empty queue. "exhausted" is from Jepsen's test of RabbitMQ."""
@@ -68,7 +78,9 @@ class TotalQueue:
     def find_violation(self, tally: "QueueTally") -> CheckResult | None:
         """Report the worst anomaly that this check forbids."""
         if tally.invented:
-            return _report_invented(tally.invented[0])
+            times_ns = (each.dequeue.ended_ns for each in tally.invented)
+            damage = Damage.of_cases(times_ns, "message", "delivered, but never sent")
+            return _report_invented(tally.invented[0]).with_damage(damage)
         if tally.lossy_queues:
             return _report_lost(tally)
         return None
@@ -80,7 +92,7 @@ class FifoQueue(TotalQueue):
     If the order depends on which of several equal messages a client received, the result may be unknown.
     """
 
-    harm = Harm("message lost, doubled or out of order", counted_as=("lost-writes", "doubled-writes"), is_main=False)
+    harm = Harm("message lost, doubled or out of order", counted_as=("lost-writes",), is_main=False)
 
     def find_violation(self, tally: "QueueTally") -> CheckResult | None:
         if violation := super().find_violation(tally):
@@ -88,7 +100,9 @@ class FifoQueue(TotalQueue):
         if tally.duplicates:
             return _report_duplicated(tally.duplicates)
         if tally.reorderings:
-            return _report_reordered(tally.reorderings[0])
+            times_ns = (each.overtaken.received.dequeue.ended_ns for each in tally.reorderings)
+            damage = Damage.of_cases(times_ns, "message", "delivered out of order")
+            return _report_reordered(tally.reorderings[0]).with_damage(damage)
         if tally.may_be_reordered:
             why = "Messages may be out of order, but equal ones cannot be told apart."
             return untested(why).with_advice("Enqueue each value only once.")
@@ -98,7 +112,7 @@ class FifoQueue(TotalQueue):
 class SingleDelivery:
     """No message leaves the queue twice."""
 
-    harm = Harm("message delivered twice", counted_as=("doubled-writes",), is_main=False)
+    harm = Harm("message delivered twice", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("enqueue"), Succeeded("dequeue", "drain"))
@@ -411,7 +425,15 @@ def _report_lost(tally: QueueTally) -> CheckResult:
     lost = absent[queue.unanswered_dequeue_count :]
     empty = next(call for call in queue.empty_dequeues if call.invoked.index > lost[0].acknowledged_row)
     evidence = [_sent_evidence(sent) for sent in lost[:MAX_EXAMPLES] if sent.acknowledged_row < empty.invoked.index]
-    return violated(why, *evidence, operation_evidence(empty.last, f"{caller_name(empty)} found the queue empty"))
+    finding = violated(why, *evidence, operation_evidence(empty.last, f"{caller_name(empty)} found the queue empty"))
+    damage = Damage(
+        tally.lost_count - excused,
+        "acknowledged message",
+        "lost",
+        is_lower_bound=excused > 0,
+        counted_as=MISSING_WRITES,
+    )
+    return finding.with_damage(damage)
 
 
 def _sent_evidence(sent: _Sent) -> Evidence:
@@ -436,7 +458,9 @@ def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
     cited = up_to_first_excess[-MAX_EXAMPLES:]
     evidence = (operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited)
     finding = violated(why, *evidence, duplicated=len(duplicates))
-    return replace(finding, doubled_count=len(duplicates))
+    times_ns = (each.first_excess_dequeue.ended_ns for each in duplicates)
+    damage = Damage.of_cases(times_ns, "message", "delivered more than once")
+    return finding.about("message", value_text(message)).with_damage(damage)
 
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:

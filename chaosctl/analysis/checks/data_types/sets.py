@@ -16,6 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one, missing_at_end
 from chaosctl.analysis.checks.evidence import count_text, operation_evidence, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.final_reads import (
     final_reads_of,
@@ -30,7 +31,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import still_settling, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
 from chaosctl.support.units import NS_PER_MS
 
 ADD_OPERATIONS = ("add", "broadcast")
@@ -58,7 +59,7 @@ class SetFull:
     the last such read. To forbid stale reads, use `linearizable`.
     """
 
-    harm = Harm("wrong answer", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("wrong answer", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
@@ -76,7 +77,10 @@ class SetFull:
         finals = final_reads_of(recording, adds, reads)
         for read in finals:
             if lost := sorted(map(_element_text, _elements_of(initial) - _elements_of(read.result))):
-                return _report_invalid_read(read, f"lacks {lost[0]} in its final read, but it was there at the start.")
+                finding = _report_invalid_read(
+                    read, f"lacks {lost[0]} in its final read, but it was there at the start."
+                )
+                return finding.with_damage(Damage(len(lost), "initial element", "missing from a final read"))
 
         unread = unread_nodes(recording, finals)
         if not any(call.outcome == "ok" for call in adds):
@@ -101,12 +105,17 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
     for read in sorted(reads, key=lambda read: read.last.time):
         elements = _elements_of(read.result)
         if len(elements) != len(read.result or ()):
-            return _report_invalid_read(read, f"returned {value_text(next(_repeats(read.result)))} twice in one read.")
+            finding = _report_invalid_read(
+                read, f"returned {value_text(next(_repeats(read.result)))} twice in one read."
+            )
+            return at_least_one(finding, "element", "duplicated")
         for element in elements - examined:
             if element not in requested_ns or requested_ns[element] > read.last.time:
-                return _report_invalid_read(read, f"returned {_element_text(element)}, but no client had added it.")
+                finding = _report_invalid_read(read, f"returned {_element_text(element)}, but no client had added it.")
+                return at_least_one(finding, "element", "read, but never added")
             if element in refused:
-                return _report_invalid_read(read, f"returned {_element_text(element)}, but this add was refused.")
+                finding = _report_invalid_read(read, f"returned {_element_text(element)}, but this add was refused.")
+                return at_least_one(finding, "rejected write", "applied")
         examined |= elements
     return None
 
@@ -217,7 +226,12 @@ def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], f
         story, evidence = _explain_missing(recording, example, reads, finals_without_it)
         total = _missing_text(example.noun, known=len(known), lost=len(lost), undone=len(undone))
         finding = violated(f"{total} {story}", *evidence, **counts)
-        finding = replace(finding, tells_loss=bool(lost))
+        finding = replace(finding, tells_loss=bool(lost)).with_damage(
+            missing_at_end((each.add.ended_ns for each in lost), example.noun),
+            Damage.of_cases(
+                (each.since_ns for each in undone), f"unacknowledged {example.noun}", "read, but missing later"
+            ),
+        )
         return overdue_in_final_read(recording, finals_without_it[-1], example.since_ns, finding)
     if unread := unread_nodes(recording, finals):
         return too_few_final_reads(recording, why_unread(unread), **counts)

@@ -15,7 +15,7 @@ from chaosctl.analysis.history.calls import Call, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
 
 MAX_SHOWN_ANSWERS = 5
 
@@ -33,7 +33,11 @@ class Echo:
         wrong_calls = [call for call in calls if not _is_echoed(call)]
         if wrong_calls:
             why = f"{len(wrong_calls)} of {len(calls)} answers differ from the request."
-            return violated(why, *map(_echo_evidence, wrong_calls[:MAX_SHOWN_ANSWERS]), echoes=len(calls))
+            finding = violated(why, *map(_echo_evidence, wrong_calls[:MAX_SHOWN_ANSWERS]), echoes=len(calls))
+            times_ns = (call.ended_ns for call in wrong_calls)
+            return finding.with_damage(
+                Damage.of_cases(times_ns, "response", "different from the request", out_of=len(calls))
+            )
         why = f"{count_text(len(calls), 'answer')} compared: each returned what was sent."
         return passed(why, echoes=len(calls))
 
@@ -63,7 +67,9 @@ class UniqueIds:
         why = f"Clients received the ID {value_text(example[0].result)} {times}."
         if others:
             why += f" {count_text(len(others), 'other ID')} came more than once."
-        return violated(why, *map(_id_evidence, example[:2]), **counts)
+        finding = violated(why, *map(_id_evidence, example[:2]), **counts)
+        times_ns = (calls[1].ended_ns for calls in duplicates)
+        return finding.with_damage(Damage.of_cases(times_ns, "ID", "given more than once", out_of=len(by_id)))
 
 
 def _is_echoed(call: Call) -> bool:

@@ -12,14 +12,17 @@ An edge from T1 to T2 in the graph says that T1 must come before T2. Reports lab
     time    T1 ended before T2 began
 """
 
+from itertools import chain
+
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSED_WRITES
 from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
 from chaosctl.analysis.checks.isolation.graph import RW_KINDS, EdgeKind
 from chaosctl.analysis.checks.isolation.inference import Anomaly, Inference
-from chaosctl.analysis.checks.isolation.levels import LEVELS
+from chaosctl.analysis.checks.isolation.levels import LEVELS, Order
 from chaosctl.analysis.checks.isolation.list_append import ListAppend
 from chaosctl.analysis.checks.isolation.rw_register import RwRegister
 from chaosctl.analysis.checks.isolation.saturation import MAX_SATURATED_TXNS
@@ -33,7 +36,15 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.files.findings import Cycle, CycleStep
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Verdict, passed, untested
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Damage,
+    Evidence,
+    Harm,
+    Verdict,
+    passed,
+    untested,
+)
 
 MAX_EXPLAINED_ANOMALIES = 5
 """A report gives an example of this many anomalies, and only names the others."""
@@ -62,12 +73,14 @@ class Isolation:
     transactions that miss their own writes (internal).
     """
 
-    harm = Harm("forbidden anomaly of isolation", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("txn"), CompleteRun())
 
     def __init__(self, level_name: str) -> None:
         self.level_name = level_name
+        # Only a level that respects real time forbids a read to miss an acknowledged write.
+        forbidden = MISSED_WRITES if LEVELS[level_name].order is Order.REALTIME else ()
+        self.harm = Harm("forbidden anomaly of isolation", counted_as=forbidden, is_main=False)
 
     def judge(self, recording: Recording) -> CheckResult:
         try:
@@ -130,7 +143,19 @@ def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckRe
     counts = {name: len(group) for name, group in by_name.items()}
     worst_cycle = next((anomaly for anomaly in examples if anomaly.edges), None)
     cycle = None if worst_cycle is None else _cycle_diagram(inference, worst_cycle)
-    return CheckResult(Verdict.FAIL, why, evidence, counts, cycle=cycle)
+    finding = CheckResult(Verdict.FAIL, why, evidence, counts, cycle=cycle)
+    first_row = min(inference.txns[number].begin_row for number in worst.txns)
+    alike = [anomaly for anomaly in anomalies if anomaly.title == worst.title]
+    return finding.about("operation", first_row).with_damage(_damage_of(inference, alike))
+
+
+def _damage_of(inference: Inference, anomalies: list[Anomaly]) -> Damage:
+    """Count the transactions in these anomalies of one kind. It is a lower bound, as we do not seek every cycle."""
+    numbers = set(chain.from_iterable(anomaly.txns for anomaly in anomalies))
+    times_ns = (inference.txns[number].call.invoked.time for number in numbers)
+    counted_as = MISSED_WRITES if anomalies[0].order is Order.REALTIME else ()
+    damage = Damage.of_cases(times_ns, "transaction", f"involved in {anomalies[0].title}", counted_as=counted_as)
+    return replace(damage, is_lower_bound=True)
 
 
 def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 
 from chaosctl.analysis.checks.evidence import at_time, value_text
 from chaosctl.analysis.checks.isolation.graph import Edge, EdgeKind, Graph
-from chaosctl.analysis.checks.isolation.levels import MEANINGS, SUFFIXES, Order
+from chaosctl.analysis.checks.isolation.levels import MEANINGS, SUFFIXES, TITLES, Order
 from chaosctl.analysis.checks.isolation.txns import Key, Txn, TxnNumber
 
 MAX_EDGES_PER_KEY = 3_000_000
@@ -57,6 +57,15 @@ class Anomaly:
     def short_names(self) -> dict[TxnNumber, str]:
         """What reports call each of its transactions."""
         return {number: f"T{position}" for position, number in enumerate(dict.fromkeys(self.txns), start=1)}
+
+    @property
+    def title(self) -> str:
+        """The common name of such anomalies, as in "2 transactions involved in lost updates"."""
+        if self.is_lost_update:
+            return TITLES["lost-update"]
+        if self.kind == "G-single" and self.order is not Order.NONE:
+            return "stale reads"
+        return TITLES.get(self.kind, "dependency cycles")
 
     @property
     def meaning(self) -> str:

@@ -34,6 +34,22 @@ MEANINGS = {
 }
 """The kinds of anomalies, most severe first."""
 
+TITLES = {
+    "G0": "dirty writes",
+    "G1a": "aborted reads",
+    "G1b": "intermediate reads",
+    "lost-update": "lost updates",
+    "G-single": "read skew",
+    "G2-item": "write skew",
+    "dirty-update": "dirty updates",
+    "incompatible-order": "reads with conflicting orders",
+    "internal": "reads that contradict their own transaction",
+    "future-read": "reads of future writes",
+    "garbage-read": "reads of unwritten values",
+    "duplicate-elements": "duplicated writes",
+}
+"""The common name of each kind. The kinds without one are all cycles."""
+
 READ_UNCOMMITTED = frozenset({"G0", "garbage-read", "duplicate-elements"})
 READ_COMMITTED = READ_UNCOMMITTED | {"G1a", "G1b", "G1c", "incompatible-order", "future-read", "dirty-update"}
 REPEATABLE_READ = READ_COMMITTED | {"G-single", "G-nonadjacent", "G2-item", "lost-update"}

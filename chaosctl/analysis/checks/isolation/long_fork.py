@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, untested, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Harm, passed, untested, violated
 
 UNWRITTEN = (None, ())
 """The value of a register, and of a list, that was never written."""
@@ -103,4 +103,5 @@ def _report_fork(earlier: Txn, later: Txn, key: Key, other_key: Key) -> CheckRes
         operation_evidence(txn.call.last, f"{caller_name(txn.call)} read {micro_ops_text(txn.micro_ops)}")
         for txn in (earlier, later)
     ]
-    return violated(f"Two transactions saw the writes of keys {keys} in opposite orders.", *evidence)
+    finding = violated(f"Two transactions saw the writes of keys {keys} in opposite orders.", *evidence)
+    return finding.with_damage(Damage(2, "transaction", "involved in a long fork", is_lower_bound=True))

@@ -23,7 +23,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.evidence import call_text, operation_evidence, timed_evidence, value_text
+from chaosctl.analysis.checks.damage import MISSED_WRITES
+from chaosctl.analysis.checks.evidence import call_text, operation_evidence, responder_name, timed_evidence, value_text
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.checks.linearizability.plan import NO_VALUE, ObjectOperation
 from chaosctl.analysis.checks.linearizability.search import LinearizationResult, search
@@ -37,7 +38,7 @@ from chaosctl.analysis.checks.linearizability.shrink import (
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.findings import Counterexample, LinearizationStep
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, violated
+from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, violated
 from chaosctl.support.units import END_OF_TIME
 
 MAX_SHOWN_OPERATIONS = 7
@@ -62,7 +63,20 @@ def explain_violation(
     why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
     evidence = [_call_evidence(key, calls[number], diagnosis.end_row) for number in diagnosis.numbers_to_show()]
     violation = violated(why, *evidence, involved=len(diagnosis.involved))
-    return replace(violation, contradiction=diagnosis.counterexample(key, calls))
+    counterexample = diagnosis.counterexample(key, calls)
+    if counterexample.instead and blamed.observed is not NO_VALUE:
+        violation = violation.with_comparison(
+            "Value", _compared_value(key, calls[blamed.number], blamed, counterexample)
+        )
+
+    unit, effect = (
+        ("response", "with an overwritten value")
+        if diagnosis.overwrite
+        else ("response", "impossible in any order of the operations")
+    )
+    times_ns = (calls[blamed.number].ended_ns,)
+    damage = Damage(1, unit, effect, is_lower_bound=True, times_ns=times_ns, counted_as=MISSED_WRITES)
+    return replace(violation, contradiction=counterexample).about("operation", counterexample.stuck).with_damage(damage)
 
 
 class _Overwrite(NamedTuple):
@@ -211,6 +225,16 @@ def _present_since(value: object, operations: Sequence[ObjectOperation], model: 
 
 
 # Wording.
+
+
+def _compared_value(
+    key: Hashable, call: Call, operation: ObjectOperation, counterexample: Counterexample
+) -> ComparedValue:
+    valid = counterexample.instead[:MAX_SHOWN_VALID_ANSWERS]
+    if valid != counterexample.instead:
+        valid.append("...")
+    name = operation.f if key is None else f"key {value_text(key)}"
+    return ComparedValue(f"{name} through {responder_name(call)}", " or ".join(valid), _state_text(operation.observed))
 
 
 def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrite: _Overwrite | None) -> str:

@@ -20,6 +20,7 @@ from chaosctl.analysis.checks.consistency.objects import (
     initial_models,
     objects_of,
 )
+from chaosctl.analysis.checks.damage import MISSED_WRITES
 from chaosctl.analysis.checks.evidence import count_text, value_text
 from chaosctl.analysis.checks.linearizability.diagnosis import explain_violation
 from chaosctl.analysis.checks.linearizability.models import Model, Mutex, Reveals
@@ -66,7 +67,7 @@ class Linearizable:
     - log: `append`, `read`
     """
 
-    harm = Harm("wrong answer", counted_as=("lost-writes", "stale-reads"), is_main=False)
+    harm = Harm("wrong answer", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
 

@@ -25,6 +25,9 @@ from chaosctl.analysis.checks.evidence import (
 )
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+)
 from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.history.balances import (
     Audit,
@@ -42,7 +45,17 @@ from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import DistributedTransaction, settled_by_ns, transactions_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, most_severe, overdue, passed, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Harm,
+    most_severe,
+    overdue,
+    passed,
+    violated,
+)
 
 
 class AckTruth:
@@ -137,10 +150,14 @@ def _find_too_few_commits(
     evidence = [*_answer_evidence(acknowledged, transfer_text), *_branch_evidence(incomplete)]
     may_commit = [transaction for transaction in incomplete if not transaction.events_of_type(Aborted)]
     if len(acknowledged) > committed_count + len(may_commit):
-        return violated(why, *evidence)
-
-    since_ns = min(map(_last_event_ns, may_commit))
-    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+        finding = violated(why, *evidence)
+    else:
+        since_ns = min(map(_last_event_ns, may_commit))
+        finding = overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+    if len(incomplete) == 1:
+        finding = about_transfer(recording, finding, incomplete[0].gid)
+    missing_count = len(acknowledged) - committed_count - under_way_count
+    return finding.with_damage(Damage(missing_count, "acknowledged request", "not completed", is_lower_bound=True))
 
 
 def _last_event_ns(transaction: DistributedTransaction) -> int:
@@ -160,7 +177,10 @@ def _find_too_many_commits(
     refused = [call for call in calls if call.outcome == "fail"]
     committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
     if committed and not calls:
-        return violated(f"Nodes moved {transfer_text}, but no client requested this.", *_branch_evidence(committed))
+        finding = violated(f"Nodes moved {transfer_text}, but no client requested this.", *_branch_evidence(committed))
+        return finding.with_damage(
+            Damage(len(committed), "transaction", "committed without a request", is_lower_bound=True)
+        )
     if len(committed) <= len(calls) - len(refused):
         return None
 
@@ -173,7 +193,10 @@ def _find_too_many_commits(
         why = f"A transfer of {transfer_text} was refused, but took effect."
     else:
         why = f"A transfer of {transfer_text} took effect more than once."
-    return violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
+    finding = violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
+    excess = len(committed) - (len(calls) - len(refused))
+    effect = "committed for a rejected request" if excess <= len(refused) else "committed beyond the requests"
+    return finding.with_damage(Damage(excess, "transaction", effect, is_lower_bound=True))
 
 
 def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence]:
@@ -272,5 +295,10 @@ def _find_impossible_balance(audit: Audit, opening: dict[str, int], transfers: l
                 for call, source, target, _ in transfers
                 if call.outcome == "ok" and account in (source, target)
             ]
-            return violated(why, audit_evidence(audit), *related[-MAX_EXAMPLES:])
+            finding = violated(why, audit_evidence(audit), *related[-MAX_EXAMPLES:])
+            gap = max(lowest[account] - balance, balance - highest[account])
+            effect = f"too little on {account}" if balance < lowest[account] else f"too much on {account}"
+            damage = Damage(gap, "unit of money", effect, is_lower_bound=lowest[account] != highest[account])
+            row = ComparedValue(account, bound, balance, opening[account])
+            return finding.with_damage(damage).with_comparison("Final balances", row)
     return None

@@ -16,12 +16,21 @@ prepare until it commits or aborts. A *heuristic decision* ends that doubt witho
     prepared, committed    prepared, aborted      violation
 """
 
+from itertools import chain
 from operator import attrgetter
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, REDELIVER_ADVICE, Timing, untested_if_disk_lost
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+    damaged_amounts,
+    damaged_transfers,
+    repeated_transfers,
+    transfer_noun,
+)
 from chaosctl.analysis.history.balances import AuditReplay, replays_of
 from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
@@ -37,7 +46,7 @@ from chaosctl.analysis.history.event_types.transactions import (
     TransactionEvent,
     VotedNo,
 )
-from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.events import events_of, was_emitted
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import (
     DistributedTransaction,
@@ -47,7 +56,19 @@ from chaosctl.analysis.history.transactions import (
     transfer_id_of,
 )
 from chaosctl.analysis.verdict.advice import still_settling, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Harm,
+    Rank,
+    Verdict,
+    overdue,
+    passed,
+    untested,
+    violated,
+)
 from chaosctl.support.units import NS_PER_S
 
 
@@ -63,11 +84,15 @@ class AtomicCommit:
     needs = (Reported("prepared"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
+        result = self._compare_outcomes(recording)
+        return result.with_damage(_partial_commits(recording)) if result.result is Verdict.FAIL else result
+
+    def _compare_outcomes(self, recording: Recording) -> CheckResult:
         transactions = transactions_of(recording).values()
         disk_loss_nodes = nodes_with_disk_loss(recording)
         for transaction in transactions:
             if violation := _find_mixed_outcome(transaction) or _find_reversed_decision(transaction, disk_loss_nodes):
-                return violation
+                return about_transfer(recording, violation, transaction.gid)
 
         committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
         if not committed:
@@ -103,7 +128,10 @@ class SingleEffect:
             if len(commits) > 1:
                 why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
                 if branch.node not in nodes_with_disk_loss(recording):
-                    return violated(why, *map(_step_evidence, commits[:2]))
+                    finding = violated(why, *map(_step_evidence, commits[:2]))
+                    return about_transfer(recording, finding, commits[0].gid).with_damage(
+                        *repeated_transfers(recording)
+                    )
                 reason = f"{why} But its disk may have lost the first commit."
                 inconclusive = untested(reason).with_advice(KEEP_DISK_ADVICE)
         why = "No transaction was committed twice on one node."
@@ -131,7 +159,8 @@ class NothingInDoubt:
         oldest = min(stuck, key=attrgetter("time"))
         seconds = (recording.info.end_ns - oldest.time) / NS_PER_S
         why = f"{oldest.node} was still in doubt about {oldest.gid} at the end, after {seconds:.3f} s."
-        return overdue(why, _step_evidence(oldest), since_ns=oldest.time, waits_for=recording.info.nodes, **counts)
+        finding = overdue(why, _step_evidence(oldest), since_ns=oldest.time, waits_for=recording.info.nodes, **counts)
+        return about_transfer(recording, finding, oldest.gid).with_damage(*_held_in_doubt(recording, stuck))
 
 
 class NothingReserved:
@@ -160,7 +189,8 @@ class NothingReserved:
         amounts = ", ".join(f"{amount} of {account}" for account, amount in leaks[0].accounts.items())
         why = f"At the end, {leaks[0].node} still reserves {amounts}, but no transaction needs it."
         evidence = event_evidence(leaks[0], f"still had {amounts} reserved")
-        return untested_if_disk_lost(recording, violated(why, evidence, left=len(leaks)))
+        finding = violated(why, evidence, left=len(leaks)).with_damage(*_wrong_reservations(leaks))
+        return untested_if_disk_lost(recording, finding)
 
 
 class HeuristicsTold:
@@ -247,7 +277,8 @@ def _find_withdrawn_commit(recording: Recording, committed: list[DistributedTran
         if withdrawal is not None and _uncommitted_participants(transaction):
             commit = transaction.events_of_type(Committed)[0]
             why = f"{commit.node} committed {transaction.gid}, but {withdrawal.node} deleted its half message."
-            return violated(why, _step_evidence(commit), event_evidence(withdrawal, f"withdrew {transaction.gid}"))
+            finding = violated(why, _step_evidence(commit), event_evidence(withdrawal, f"withdrew {transaction.gid}"))
+            return about_transfer(recording, finding, transaction.gid)
     return None
 
 
@@ -285,7 +316,53 @@ def _report_partial_commit(
     if silent := [node for node in missing if node not in branches]:
         evidence.append(Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}"))
     why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
-    return overdue(why, *evidence, since_ns=first.time, waits_for=recording.info.nodes)
+    finding = overdue(why, *evidence, since_ns=first.time, waits_for=recording.info.nodes)
+    return about_transfer(recording, finding, transaction.gid)
+
+
+def _partial_commits(recording: Recording) -> Damage:
+    """Count the transactions that some participants have committed, and that others never will or are late to."""
+    withdrawn = {event.message for event in events_of(recording, MessageWithdrawn)}
+    dead_gids = dead_letters(recording)
+    times_ns = []
+    for gid, transaction in transactions_of(recording).items():
+        commits = transaction.events_of_type(Committed)
+        nodes = transaction.participants | transaction.branches.keys()
+        if not commits or nodes == {commit.node for commit in commits}:
+            continue
+        is_late = transaction.is_decided_by(settled_by_ns(recording)) and gid not in dead_gids
+        if is_late or gid in withdrawn or _find_mixed_outcome(transaction):
+            times_ns.append(commits[0].time)
+    return damaged_transfers(recording, times_ns, "partially committed")
+
+
+# What transactions still hold.
+
+
+def _held_in_doubt(recording: Recording, prepares: list[TransactionEvent]) -> list[Damage]:
+    """Return what these branches keep from others: their withdrawals if the nodes reserve those, or else their rows."""
+    changes: list[tuple[str, int]] = []
+    for prepare in prepares:
+        assert isinstance(prepare, Prepared), "a branch in doubt ends with its prepare"
+        changes += prepare.effects.items()
+
+    withdrawals = [(account, -change) for account, change in changes if change < 0]
+    has_reservations = was_emitted(recording, "frozen")
+    if has_reservations and withdrawals:
+        return damaged_amounts(withdrawals, "still reserved")
+    if changes and not has_reservations:
+        return [Damage(len(dict(changes)), "row", "still locked")]
+    return [Damage(len({prepare.gid for prepare in prepares}), transfer_noun(recording), "still in doubt")]
+
+
+def _wrong_reservations(lists: list[Frozen]) -> list[Damage]:
+    """Return the reservations that are left. A negative one was released more often than it was made."""
+    amounts = list(chain.from_iterable(frozen.accounts.items() for frozen in lists))
+    left = [(account, amount) for account, amount in amounts if amount > 0]
+    negative = [(account, -amount) for account, amount in amounts if amount < 0]
+    return damaged_amounts(left, "reserved for no transaction") + damaged_amounts(
+        negative, "released without a reservation"
+    )
 
 
 # Transactions that took effect twice.
@@ -308,12 +385,14 @@ def _report_unexplained_balances(replay: AuditReplay) -> CheckResult:
     expected = replay.expected
     account = min(account for account in actual | expected if actual.get(account) != expected.get(account))
     related = [commit.event for commit in replay.commits if account in commit.effects]
-    return violated(
+    finding = violated(
         f"The commits of {replay.audit.node} do not explain its final balances.",
         audit_evidence(replay.audit),
         Evidence(f"{account} has {actual.get(account)}, and its commits make it {expected.get(account)}"),
         *map(_step_evidence, related[-MAX_EXAMPLES:]),
     )
+    row = ComparedValue(f"{account} on {replay.audit.node}", expected.get(account, 0), actual.get(account, 0))
+    return at_least_one(finding, "balance", "at odds with the commits").with_comparison("Final balances", row)
 
 
 # Heuristic decisions.

@@ -16,6 +16,7 @@ audit of a full replica, and to a read in Jepsen's bank test.
 """
 
 from collections import Counter
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -30,6 +31,11 @@ from chaosctl.analysis.checks.evidence import (
     value_text,
 )
 from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+    compared_balances,
+    repeated_commits,
+)
 from chaosctl.analysis.history.balances import (
     Audit,
     AuditReplay,
@@ -43,16 +49,18 @@ from chaosctl.analysis.history.balances import (
 from chaosctl.analysis.history.calls import calls_of, successful_calls
 from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.event_types.transactions import Aborted, Committed
+from chaosctl.analysis.history.files.findings import Overdue
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import last_activity_ns, settled_by_ns, transactions_of, transfer_id_of
 from chaosctl.analysis.verdict.advice import not_applicable, still_settling, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import (
     CheckResult,
+    ComparedValue,
+    Damage,
     Evidence,
     Harm,
     Rank,
     most_severe,
-    overdue,
     passed,
     untested,
     violated,
@@ -114,7 +122,11 @@ def _judge_reads(recording: Recording) -> CheckResult:
         total = sum(read.result.values())
         if total != expected:
             evidence = operation_evidence(read.last, f"{client_name(read.invoked)} read {value_text(read.result)}")
-            return violated(f"The balances added up to {expected}, but a later read found {total}.", evidence)
+            finding = violated(f"The balances added up to {expected}, but a later read found {total}.", evidence)
+            total_row = ComparedValue("total", expected, total)
+            effect = "too much in a read" if total > expected else "too little in a read"
+            damage = Damage(abs(total - expected), "unit of money", effect, times_ns=(read.ended_ns,))
+            return finding.with_damage(damage).with_comparison("Balances", total_row)
     return passed(f"{count_text(len(reads), 'read')} compared: the balances always added up to {expected}.")
 
 
@@ -124,7 +136,11 @@ def _judge_replicas(audits: list[Audit], expected: int) -> CheckResult:
         total = sum(audit.balances.values())
         if total != expected:
             why = f"The accounts of {audit.node} add up to {total} instead of {expected}."
-            return violated(why, audit_evidence(audit))
+            finding = violated(why, audit_evidence(audit))
+            total_row = ComparedValue(f"total on {audit.node}", expected, total)
+            return finding.with_damage(_surplus_damage(total - expected, "money")).with_comparison(
+                "Final balances", total_row
+            )
     return passed("In every final audit, the accounts add up to the opening total.", total=expected)
 
 
@@ -142,9 +158,11 @@ def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, 
     for audit in audits:
         for account, balance in audit.balances.items():
             surplus_by_unit[unit_of(account)] += balance - opening.get(account, 0)
-    findings = (_judge_surplus(recording, audits, unit, amount) for unit, amount in surplus_by_unit.items() if amount)
+    findings = [_judge_surplus(recording, audits, unit, amount) for unit, amount in surplus_by_unit.items() if amount]
+    if worst := most_severe(findings):
+        return worst.with_damage(*chain.from_iterable(finding.damage for finding in findings))
     total = sum(sum(audit.balances.values()) for audit in audits)
-    return most_severe(findings) or passed("The final balances add up to the opening total.", total=total)
+    return passed("The final balances add up to the opening total.", total=total)
 
 
 # Audits that do not add up.
@@ -168,7 +186,8 @@ def _committed_gids(recording: Recording) -> _CommittedGids:
     for gid, transaction in transactions_of(recording).items():
         if not transaction.events_of_type(Committed):
             continue
-        if transaction.is_decided_by(settled_ns) or transaction.events_of_type(Aborted):
+        is_repeated = transfer_id_of(gid) in repeated_commits(recording)
+        if is_repeated or transaction.is_decided_by(settled_ns) or transaction.events_of_type(Aborted):
             gids.due.add(gid)
         else:
             gids.in_progress.add(gid)
@@ -193,7 +212,8 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
         return still_settling(recording, why)
 
     change_by_transfer = _audited_change_by_transfer(replays, unit)
-    if surplus == sum(change_by_transfer[gid] for gid in gids.in_progress):
+    in_flight = sum(change_by_transfer[gid] for gid in gids.in_progress)
+    if surplus == in_flight:
         why = f"The final audits are off by {surplus:+} units of {unit}, which transfers in progress explain."
         return passed(why, on_their_way=surplus)
 
@@ -204,31 +224,58 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
             why = f"The final audits do not add up, but {audit.node} was still in doubt about {in_doubt[0].event.gid}."
             return still_settling(recording, why)
 
-    stuck = [transfer for transfer, change in change_by_transfer.items() if change and transfer in gids.due]
+    wrong = {transfer: change for transfer, change in change_by_transfer.items() if change and transfer in gids.due}
+    finding = _report_surplus(recording, unit, surplus, in_flight, wrong)
+    has_repeat = not wrong.keys().isdisjoint(repeated_commits(recording))
+    if not wrong or has_repeat or surplus != change_by_transfer.total():
+        return finding  # Even if all transfers completed, the total would be wrong.
+    return _report_stuck_transfers(recording, list(wrong), finding)
+
+
+def _report_surplus(
+    recording: Recording, unit: str, surplus: int, in_flight: int, wrong: dict[str, int]
+) -> CheckResult:
+    """Report a surplus, of which the part `in_flight` is no damage. `wrong` has what each bad transfer added to it."""
     direction = "more" if surplus > 0 else "less"
     why = f"The final audits found {abs(surplus)} units of {unit} {direction} than at the start."
-    evidence = [audit_evidence(audit) for audit in audits]
-    for transfer in stuck[:MAX_EXAMPLES]:
-        commit = transactions_of(recording)[transfer].events_of_type(Committed)[0]
-        text = f"committed {transfer}, which changed the total by {change_by_transfer[transfer]:+}"
-        evidence.append(event_evidence(commit, text))
+    if in_flight:
+        why += f" Transfers in flight explain {in_flight:+}."
 
-    if not stuck or surplus != change_by_transfer.total():
-        return violated(why, *evidence)  # Even if all transfers completed, the total would be wrong.
-    return _report_stuck_transfers(recording, stuck, why, evidence)
+    commit_evidence = []
+    for transfer, change in wrong.items():
+        if commits := repeated_commits(recording).get(transfer):
+            text = f"committed {commits[1].gid} again, so that the total changed by {change:+}"
+            commit_evidence.append(event_evidence(commits[1], text))
+        else:
+            commit = transactions_of(recording)[transfer].events_of_type(Committed)[0]
+            commit_evidence.append(
+                event_evidence(commit, f"committed {transfer}, which changed the total by {change:+}")
+            )
+    finding = violated(why, *map(audit_evidence, final_audits(recording)), *commit_evidence[:MAX_EXAMPLES])
+    if wrong:
+        finding = about_transfer(recording, finding, next(iter(wrong)))
+
+    start = sum(balance for account, balance in opening_balances(recording).items() if unit_of(account) == unit)
+    total_row = ComparedValue("total", expected=start + in_flight, found=start + surplus, start=start)
+    finding = finding.with_comparison("Final balances", *compared_balances(recording, unit, wrong), total_row)
+    return finding.with_damage(_surplus_damage(surplus - in_flight, unit))
 
 
-def _report_stuck_transfers(recording: Recording, stuck: list[str], why: str, evidence: list[Evidence]) -> CheckResult:
+def _surplus_damage(surplus: int, unit: str) -> Damage:
+    return Damage(abs(surplus), f"unit of {unit}", "created" if surplus > 0 else "lost")
+
+
+def _report_stuck_transfers(recording: Recording, stuck: list[str], finding: CheckResult) -> CheckResult:
     """Report a surplus that would vanish once these transfers complete."""
     # A dead letter is a message whose delivery was given up. Its transfer waits for an operator, not for more time.
     dead_transfers = {transfer_id_of(gid) for gid in dead_letters(recording)}
     if dead_transfers.issuperset(stuck):
         examples = ", ".join(sorted(dead_transfers)[:MAX_EXAMPLES])
-        return untested(f"{why} But dead letters are pending: {examples}.").with_advice(REDELIVER_ADVICE)
+        return untested(f"{finding.why} But dead letters are pending: {examples}.").with_advice(REDELIVER_ADVICE)
 
     idle_since_ns = last_activity_ns(recording)
     since_ns = min(idle_since_ns[transfer] for transfer in stuck if transfer not in dead_transfers)
-    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+    return replace(finding, overdue=Overdue(since_ns, waits_for=tuple(sorted(recording.info.nodes))))
 
 
 def _audited_change_by_transfer(replays: list[AuditReplay], unit: str) -> Counter[str]:

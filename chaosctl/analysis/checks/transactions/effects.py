@@ -19,9 +19,8 @@ A missing effect counts as lost if no work was pending, or if the experiment's d
 from collections import Counter
 from collections.abc import Iterator
 
-from msgspec.structs import replace
-
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import at_time, count_text
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.history.effects import (
@@ -37,7 +36,17 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Harm,
+    overdue,
+    passed,
+    untested,
+    violated,
+)
 from chaosctl.support.units import NS_PER_S
 
 MAX_SHOWN_OPERATIONS = 4
@@ -53,7 +62,7 @@ class Effects:
     or after the `deadline`.
     """
 
-    harm = Harm("work lost or doubled", counted_as=("lost-writes", "doubled-writes"), is_main=False)
+    harm = Harm("work lost or doubled", counted_as=("lost-writes",), is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent(), CompleteRun())
 
@@ -97,7 +106,10 @@ def _find_duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[Check
                 finding = violated(
                     why, *map(_trace_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated)
                 )
-                yield replace(finding, doubled_count=len(repeated))
+                example = repeated[0]
+                finding = finding.with_damage(Damage(len(repeated), "operation", f'with a duplicate "{effect}"'))
+                row = ComparedValue(effect, expected=1, found=example.counts[effect])
+                yield finding.about(operation, example.id).with_comparison(f"Effects of {operation} {example.id}", row)
 
 
 def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
@@ -114,7 +126,8 @@ def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
         if earlier.key != attempt.key:  # Retries of one operation share their key.
             text = f"{row.f} returned it {at_time(earlier.row.time)} and {at_time(row.time)}"
             evidence = Evidence(text, operations=(earlier.row.index, row.index), time_ns=row.time)
-            yield violated(f"Two different operations got the ID {row.value}.", evidence)
+            finding = violated(f"Two different operations got the ID {row.value}.", evidence)
+            yield at_least_one(finding, "ID", "given twice")
 
 
 def _find_surplus_ids(
@@ -135,7 +148,8 @@ def _find_surplus_ids(
                 finding = violated(
                     why, Evidence(f"{operation} was repeated under a new ID"), duplicated=effect_count - sent_count
                 )
-                yield replace(finding, doubled_count=effect_count - sent_count)
+                excess = effect_count - sent_count
+                yield finding.with_damage(Damage(excess, f'duplicate of "{effect}"', "created", is_lower_bound=True))
 
 
 # Effects that are missing.
@@ -156,7 +170,7 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
     # runner has extended its wait by `overtime_ns` to make up for such delays, so that part is not required.
     required_wait_ns = final.until_ns - final.since_ns - final.overtime_ns
     why_conclusive = "nothing was pending" if final.ending == "idle" else "the deadline had passed"
-    return overdue(
+    finding = overdue(
         f"{why}, and {why_conclusive}.",
         *evidence,
         since_ns=final.since_ns,
@@ -164,6 +178,11 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
         needs_ns=required_wait_ns,
         waits_for=recording.info.nodes,
         incomplete=len(reported),
+    )
+    acknowledged_count = sum(trace.is_acknowledged for trace in reported)
+    return finding.about(reported[0].operation, reported[0].id).with_damage(
+        Damage(acknowledged_count, "acknowledged operation", "left incomplete", counted_as=MISSING_WRITES),
+        Damage(len(reported) - acknowledged_count, "unacknowledged operation", "partially applied"),
     )
 
 

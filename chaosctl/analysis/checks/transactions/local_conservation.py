@@ -25,6 +25,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.checks.transactions.transfers import changes_text
@@ -34,6 +35,7 @@ from chaosctl.analysis.history.balances import (
     can_replay,
     commits_by_node,
     opening_balances,
+    unit_of,
     unreported_commits,
     uses_database_server,
 )
@@ -41,7 +43,7 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.event_types.transactions import Effects
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, Rank, passed, violated
 
 MAX_CONCURRENT_COMMITS = 10
 """An audit with more concurrent commits is skipped, because every subset of them must be tried."""
@@ -134,9 +136,10 @@ class _AuditWithCommits:
             if accounts & commit.effects.keys()
         ]
         why = f"An audit of {node} found {remainder_text}, but the commits of {node} do not explain this."
-        return violated(
+        finding = violated(
             why, operation_evidence(self.call.last, f"an audit of {node} found {remainder_text}"), *commit_evidence
         )
+        return at_least_one(finding, "balance", "at odds with the commits")
 
 
 def _all_audits_with_commits(recording: Recording) -> Iterator[_AuditWithCommits]:
@@ -216,4 +219,6 @@ def _find_committed_overdraft(recording: Recording) -> CheckResult | None:
 
 
 def _report_overdraft(account: str, balance: int, evidence: Evidence) -> CheckResult:
-    return violated(f"{account} was overdrawn: its balance was {balance}.", evidence)
+    finding = violated(f"{account} was overdrawn: its balance was {balance}.", evidence)
+    damage = Damage(-balance, f"unit of {unit_of(str(account))}", "overdrawn", is_lower_bound=True)
+    return finding.with_damage(damage).with_comparison("Balance", ComparedValue(str(account), "0 or more", balance))

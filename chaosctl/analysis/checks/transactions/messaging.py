@@ -15,8 +15,12 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing, untested_if_disk_lost
+from chaosctl.analysis.checks.damage import MISSING_WRITES
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+)
 from chaosctl.analysis.history.deliveries import (
     AcknowledgedMessage,
     acknowledged_messages,
@@ -35,7 +39,17 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, overdue, passed, untested, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Damage,
+    Evidence,
+    Harm,
+    Rank,
+    overdue,
+    passed,
+    untested,
+    violated,
+)
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.pattern import MESSAGE_BROKER
 from chaosctl.support.units import NS_PER_S
@@ -120,7 +134,9 @@ class AcknowledgedMessages:
                 waits_for={message.consumer for message in lost},
                 **counts,
             )
-            return replace(finding, tells_loss=True)
+            times_ns = (message.acknowledgement.time for message in lost)
+            damage = Damage.of_cases(times_ns, "acknowledged message", "lost", counted_as=MISSING_WRITES)
+            return replace(finding, tells_loss=True).with_damage(damage)
 
         why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
         if any(message.is_held_by_broker for message in waiting):
@@ -132,7 +148,9 @@ class AcknowledgedMessages:
         for message in messages:
             if message.processed_ns is not None:
                 since_ns = max(since_ns, message.processed_ns)
-        return overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
+        finding = overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
+        times_ns = (message.acknowledgement.time for message in waiting)
+        return finding.with_damage(Damage.of_cases(times_ns, "acknowledged message", "never delivered"))
 
 
 def _held_message_advice(recording: Recording) -> str:
@@ -183,7 +201,7 @@ def _report_stuck_message(
     """Report a message that has not moved since this event."""
     evidence = event_evidence(event, evidence_text)
     finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
-    return untested_if_disk_lost(recording, finding)
+    return untested_if_disk_lost(recording, about_transfer(recording, finding, event.message))
 
 
 def _loss_evidence(message: AcknowledgedMessage) -> Evidence:

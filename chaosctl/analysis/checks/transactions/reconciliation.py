@@ -15,8 +15,12 @@ finding fails it.
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing, untested_if_disk_lost
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, with_exception
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+)
 from chaosctl.analysis.history.deliveries import (
     acknowledged_messages,
 )
@@ -31,7 +35,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, overdue, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, overdue, passed, violated
 
 
 class ReconcilesExactly:
@@ -51,19 +55,22 @@ class ReconcilesExactly:
 
         if repair := _find_second_repair(recording):
             evidence = event_evidence(repair, f"repaired {repair.subject}")
-            return violated(f"{repair.subject} was repaired twice.", evidence, **counts)
+            finding = violated(f"{repair.subject} was repaired twice.", evidence, **counts)
+            return about_transfer(recording, at_least_one(finding, "record", "repaired twice"), repair.gid)
         if invented:
             certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
             event = (certain or invented)[0]
             report = f"reported {event.subject}"
             why = f"{event.node} {report}, but there was no error."
             finding = violated(why, event_evidence(event, report), **counts)
-            finding = untested_if_disk_lost(recording, finding)
+            finding = untested_if_disk_lost(recording, about_transfer(recording, finding, event.gid))
             return finding if certain else suspected_on_busy_machine(finding, recording)
         if missed:
             why = f"No node reported {missed[0].subject}."
             evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
             finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
+            damage = Damage.of_cases((event.time for event in missed), "damaged record", "overlooked")
+            finding = about_transfer(recording, finding, missed[0].gid).with_damage(damage)
             return untested_if_disk_lost(recording, finding)
 
         if injected:

@@ -12,6 +12,7 @@ from bisect import bisect_left, bisect_right
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
@@ -71,11 +72,12 @@ class RefusalsJustified:
 def _report_needless_refusal(refusal: Decided, call: Call) -> CheckResult:
     request = call.invoked
     transfer_text = legs_text(legs_of(call))
-    return violated(
+    finding = violated(
         f"{refusal.node} refused to move {transfer_text}, but the accounts allowed it.",
         operation_evidence(request, f"{client_name(request)} asked {request.node} to move {transfer_text}"),
         event_evidence(refusal, "refused this"),
     )
+    return at_least_one(finding, "valid request", "rejected")
 
 
 # Which request was refused, and whether the accounts explain it.

@@ -31,7 +31,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.evidence import count_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one, missing_at_end
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
@@ -43,7 +44,17 @@ from chaosctl.analysis.history.stock_levels import StockLevel, had_level, stock_
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, Rank, most_severe, passed, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Harm,
+    Rank,
+    most_severe,
+    passed,
+    violated,
+)
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 FINAL_READS = ("books", "sales", "charges")
@@ -55,7 +66,7 @@ CLOCK_DRIFT_FACTOR = 1.1
 class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
-    harm = Harm("order lost", counted_as=("lost-writes",))
+    harm = Harm("order lost", counted_as=MISSING_WRITES)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("books"), Succeeded("order"), CompleteRun())
@@ -131,10 +142,17 @@ class NeverOversold:
         if not sales:
             return too_few_operations(recording, "No item was sold.")
 
-        for item, count in Counter(sale.item for sale in sales).items():
+        sold_counts = Counter(sale.item for sale in sales)
+        for item, count in sold_counts.items():
             if count > units:
                 why = f"{count} units of item {item} were sold, but only {units} existed."
-                return violated(why, *_sales_evidence(sales, item), oversold=count - units)
+                finding = violated(why, *_sales_evidence(sales, item), oversold=count - units)
+                oversold = {each: sold for each, sold in sold_counts.items() if sold > units}
+                rows = [ComparedValue(f"item {each}", f"at most {units}", sold) for each, sold in oversold.items()]
+                damage = Damage(sum(sold - units for sold in oversold.values()), "unit", "sold beyond the stock")
+                return (
+                    finding.about("item", item).with_damage(damage).with_comparison("Units sold", *rows[:MAX_EXAMPLES])
+                )
         return passed("The final reads show no more sold units than existed.", sold=len(sales))
 
 
@@ -184,12 +202,17 @@ def _find_repeated_order(records: list[_OrderRecord], verb: str) -> CheckResult 
     """Report the order with the most sales or charges, if it has more than one."""
     if not records:
         return None
-    number, times = Counter(record.order for record in records).most_common(1)[0]
+    counts = Counter(record.order for record in records)
+    number, times = counts.most_common(1)[0]
     if times == 1:
         return None
     reads = [record.read for record in records if record.order == number]
     evidence = [operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads]
-    return violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
+    finding = violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
+    effect = f"{verb} twice" if times == 2 else f"{verb} more than once"
+    damage = Damage(sum(count > 1 for count in counts.values()), "order", effect, out_of=len(counts))
+    row = ComparedValue(f"order {number}", expected=1, found=times)
+    return finding.about("order", number).with_damage(damage).with_comparison(f"Times {verb}", row)
 
 
 def _sales_evidence(sales: list[_OrderRecord], item: int | None) -> Iterator[Evidence]:
@@ -221,7 +244,8 @@ def _report_lost_orders(lost: list[Call], acknowledged_count: int, book: Call) -
         operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
         lost=len(lost),
     )
-    return replace(finding, tells_loss=True)
+    damage = missing_at_end((order.ended_ns for order in lost), "order")
+    return replace(finding, tells_loss=True).about("order", number).with_damage(damage)
 
 
 def _failed_final_reads(recording: Recording) -> list[Call]:
@@ -256,19 +280,25 @@ class _FinalState:
         for number, read in sorted((self.charge_reads | self.sale_reads).items()):
             if number not in self.listed_orders:
                 evidence = operation_evidence(read, f"order {number} was sold or charged")
-                yield violated(f"Order {number} was sold or charged, but no storefront lists it.", evidence)
+                finding = violated(f"Order {number} was sold or charged, but no storefront lists it.", evidence)
+                yield _about_order(finding, number, "sold or charged, but not listed")
 
     def _find_wrong_status(self, book: Call, number: int, status: str) -> Iterator[CheckResult]:
         """Compare the status of an order with the final sales and charges."""
         listing = operation_evidence(book.last, f"{book.last.node} listed order {number} as {status}")
         if status not in ("filled", "refused"):
-            yield self._overdue(book, number, f"At the end, order {number} is still {status}.", listing)
+            yield self._overdue(
+                book, number, f"At the end, order {number} is still {status}.", listing, f"still {status}"
+            )
         for verb, reads in (("sold", self.sale_reads), ("charged", self.charge_reads)):
             if status == "filled" and number not in reads:
-                yield self._overdue(book, number, f"Order {number} is filled, but was not {verb}.", listing)
+                yield self._overdue(
+                    book, number, f"Order {number} is filled, but was not {verb}.", listing, f"filled, but not {verb}"
+                )
             if status == "refused" and number in reads:
                 record = operation_evidence(reads[number], f"{reads[number].node} has {verb} it")
-                yield violated(f"Order {number} is refused, but was {verb}.", listing, record)
+                finding = violated(f"Order {number} is refused, but was {verb}.", listing, record)
+                yield _about_order(finding, number, f"rejected, but {verb}")
 
     def _find_missing_orders(self, book: Call) -> Iterator[CheckResult]:
         """Find orders that another storefront lists, but this one does not."""
@@ -277,11 +307,16 @@ class _FinalState:
                 number = min(missing)
                 why = f"{other.last.node} lists order {number}, but {book.last.node} does not."
                 listing = operation_evidence(other.last, f"{other.last.node} listed order {number}")
-                yield self._overdue(book, number, why, listing)
+                yield self._overdue(book, number, why, listing, f"missing on {book.last.node}")
 
-    def _overdue(self, book: Call, number: int, why: str, evidence: Evidence) -> CheckResult:
+    def _overdue(self, book: Call, number: int, why: str, evidence: Evidence, effect: str) -> CheckResult:
         """Report a disagreement that more time could still resolve."""
-        return overdue_in_final_read(self.recording, book, self.placed_ns.get(number, 0), violated(why, evidence))
+        finding = _about_order(violated(why, evidence), number, effect)
+        return overdue_in_final_read(self.recording, book, self.placed_ns.get(number, 0), finding)
+
+
+def _about_order(finding: CheckResult, number: int, effect: str) -> CheckResult:
+    return at_least_one(finding, "order", effect).about("order", number)
 
 
 def _find_needless_refusals(recording: Recording) -> Iterator[CheckResult]:
@@ -298,11 +333,12 @@ def _find_needless_refusals(recording: Recording) -> Iterator[CheckResult]:
             continue
         last_report = earlier_reports[-1]
         units = count_text(last_report.left, "unit")
-        yield violated(
+        finding = violated(
             f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
             event_evidence(last_report, f"had {units}"),
             event_evidence(refusal, f"refused order {refusal.order}"),
         )
+        yield _about_order(finding, refusal.order, "rejected although the item was in stock")
 
 
 def _sold_out_ns(levels: list[StockLevel]) -> int:
@@ -331,6 +367,7 @@ def _find_outdated_levels(recording: Recording, answers: list[Call], expiry_s: f
             why = f"{claim}, but this was not true at any time in the last {expiry_s:g} s."
             drops = [event_evidence(level.event, "had fewer units") for level in levels if level.event.left < units]
             finding = violated(why, operation_evidence(browse.last, claim), *drops[:1], answers=len(answers))
+            finding = at_least_one(finding, "read", f"stale by more than {expiry_s:g} s")
 
             # On a busy machine, the runner records events late, so the true level may have changed at another time.
             # The finding is certain only if it also holds in an interval that is wider by the measured delays.

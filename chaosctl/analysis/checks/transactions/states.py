@@ -17,6 +17,9 @@ from collections.abc import Mapping, Sequence
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, Timing
 from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+)
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.analysis.history.events import group_by_node, node_events
@@ -50,7 +53,7 @@ class MonotoneStates:
                 why = f"{node} reported {subject} as {change}."
                 if node not in nodes_with_disk_loss(recording):
                     evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
-                    return violated(why, *evidence)
+                    return about_transfer(recording, violated(why, *evidence), subject)
                 inconclusive = untested(f"{why} But its disk may have lost the first.").with_advice(KEEP_DISK_ADVICE)
         return inconclusive or passed("No reported state went back.", histories=len(histories))
 

@@ -20,6 +20,13 @@ from typing import NamedTuple
 from chaosctl.analysis.checks.check import Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
+from chaosctl.analysis.checks.transactions.damage import (
+    about_transfer,
+    damaged_transfers,
+    repeated_commits,
+    repeated_transfers,
+    transfer_noun,
+)
 from chaosctl.analysis.history.balances import Commit, Legs, calls_by_legs
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.event_types.transactions import AcceptedTransfer, Committed, Effects
@@ -27,7 +34,16 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import branches_of, last_activity_ns, settled_by_ns, transfer_id_of
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, Rank, most_severe, overdue, passed, violated
+from chaosctl.analysis.verdict.result import (
+    CheckResult,
+    Damage,
+    Harm,
+    Rank,
+    most_severe,
+    overdue,
+    passed,
+    violated,
+)
 
 
 class EventualAtomicity:
@@ -55,13 +71,17 @@ class EventualAtomicity:
         # A transfer on which nodes still work is slow, but not stuck. So report the one that has been idle the longest.
         idle_since_ns = last_activity_ns(recording)
         oldest = min(unfinished, key=lambda transfer: idle_since_ns[transfer.gid])
+        state = (
+            "has a repeated commit" if oldest.gid in repeated_commits(recording) else "is neither complete nor undone"
+        )
         finding = overdue(
-            f"{oldest.gid} is neither complete nor undone: in total it changed {_effects_text(oldest.net_effects())}.",
+            f"{oldest.gid} {state}: in total it changed {_effects_text(oldest.net_effects())}.",
             *(event_evidence(commit.event, f"committed {_effects_text(commit.effects)}") for commit in oldest.commits),
             since_ns=idle_since_ns[oldest.gid],
             waits_for=recording.info.nodes,
             **counts,
         )
+        finding = about_transfer(recording, finding, oldest.gid).with_damage(*_damage_of(recording, unfinished))
         return untested_if_disk_lost(recording, finding)
 
 
@@ -114,6 +134,32 @@ class _TransferCommits(NamedTuple):
             return sum(net.values()) == 0
         return net == requested
 
+    def is_partial(self, requested: Effects | None) -> bool:
+        """Return whether each change is a leg of the request, or of the transfer's own commits if that is unknown."""
+        own_effects: Effects = {}
+        for commit in self.commits:
+            if commit.event.gid == self.gid:
+                own_effects |= commit.effects
+        return self.net_effects().items() <= (requested or own_effects).items()
+
+
+def _damage_of(recording: Recording, unfinished: list[_TransferCommits]) -> list[Damage]:
+    """Count the transfers that were repeated, those that lack a part, and those that are wrong in another way."""
+    accepted = {event.gid: event.legs for event in events_of(recording, AcceptedTransfer)}
+    partial_ns, wrong_ns = [], []
+    for transfer in unfinished:
+        if transfer.gid in repeated_commits(recording):
+            continue
+        if transfer.is_partial(accepted.get(transfer.gid)):
+            partial_ns.append(transfer.commits[0].event.time)
+        else:
+            wrong_ns.append(transfer.commits[-1].event.time)
+    return [
+        *repeated_transfers(recording),
+        damaged_transfers(recording, partial_ns, "partially committed"),
+        damaged_transfers(recording, wrong_ns, "applied with wrong amounts"),
+    ]
+
 
 def _transfers_of(recording: Recording) -> list[_TransferCommits]:
     commits: defaultdict[str, list[Commit]] = defaultdict(list)
@@ -148,14 +194,20 @@ def _compare_counts(
             for row in acknowledged[:MAX_EXAMPLES]
         ]
         # This is not a violation yet: a crashed node reports what it had accepted only after its restart.
-        return untested_if_disk_lost(recording, overdue(why, *evidence, since_ns=0, waits_for=recording.info.nodes))
+        finding = overdue(why, *evidence, since_ns=0, waits_for=recording.info.nodes)
+        noun = f"acknowledged {transfer_noun(recording)}"
+        damage = Damage(len(acknowledged) - len(accepted), noun, "accepted by no node", is_lower_bound=True)
+        return untested_if_disk_lost(recording, finding.with_damage(damage))
 
     refused = sum(call.outcome == "fail" for call in calls)
     if len(accepted) > len(calls) - refused:
         why = f"{len(accepted)} transfers of {transfer_text} were accepted, but {refused} of {len(calls)} were refused."
         if len(calls) == refused == 1:
             why = f"A node accepted a transfer of {transfer_text}, although its client was told that it had failed."
-        return violated(why, *(event_evidence(event, f"accepted {event.gid}") for event in accepted[:MAX_EXAMPLES]))
+        finding = violated(why, *(event_evidence(event, f"accepted {event.gid}") for event in accepted[:MAX_EXAMPLES]))
+        excess = len(accepted) - (len(calls) - refused)
+        effect = "accepted although rejected or never requested"
+        return finding.with_damage(Damage(excess, transfer_noun(recording), effect, is_lower_bound=True))
     return None
 
 

@@ -9,7 +9,8 @@ is unknown. The settings `grace` and `settle` give a run more time.
 Operations are identified by the `index` of their rows in history.jsonl.
 """
 
-from collections.abc import Sequence
+import math
+from collections.abc import Iterable, Sequence
 from enum import IntEnum, StrEnum
 from typing import Literal
 
@@ -20,6 +21,9 @@ from chaosctl.support.text import plural
 
 SIMULATION_LIMIT = "simulation-limit"
 """The `cause` of a run that the simulation had to stop: a deadlock, an endless loop or a storm of messages."""
+
+MAX_DAMAGE_TIMES = 500
+"""A `Damage` keeps the times of at most this many cases, so that verdict.json stays small."""
 
 
 class Verdict(StrEnum):
@@ -115,20 +119,23 @@ class Rank(IntEnum):
     PROGRESS = 2
 
 
-CountedHarm = Literal["lost-writes", "doubled-writes", "stale-reads", "damaging-writes"]
-"""The kinds of harm of which a run counts the cases.
+CountedHarm = Literal["lost-writes", "unreplicated-writes", "stale-reads"]
+"""The kinds of damage that a run counts, whether or not a check forbids them.
 
-Each is the name of a metric, except "doubled-writes", whose number comes from `CheckResult.doubled_count`.
+Each is the name of a metric, except "unreplicated-writes": those that the leader has at the end, and a replica lacks.
 """
 
 
 class Harm(msgspec.Struct, frozen=True):
-    """What a failure of a check means to clients. A check declares it as `harm = Harm("lock held twice")`."""
+    """What a pass of a check rules out. A check declares it as `harm = Harm("lock held twice")`.
+
+    It does not describe a failure, because one check can fail in several ways. Each finding states its own `Damage`.
+    """
 
     text: str
-    """A few words for the row "consistency" of a report. They must also fit after "no", as in "no lock held twice"."""
+    """A few words that fit after "no" in the row "consistency" of a report, as in "no lock held twice"."""
     counted_as: tuple[CountedHarm, ...] = ()
-    """The counts that measure this harm. If such a count is above 0, reports give that number in place of `text`."""
+    """The counts that the check forbids. If it fails, reports give each that is above 0 as part of its damage."""
     is_main: bool = True
     """Whether this is the harm that the workload mainly tests for, as "lock held twice" is for a lock.
 
@@ -154,6 +161,21 @@ class Damage(msgspec.Struct, frozen=True):
     """When the cases happened, if the run shows that. For a lost write, this is the time of its acknowledgement."""
     counted_as: tuple[CountedHarm, ...] = ()
     """The counts that include this damage. If one is above 0, reports give that count instead."""
+
+    @classmethod
+    def of_cases(
+        cls,
+        times_ns: Iterable[int],
+        unit: str,
+        effect: str,
+        *,
+        out_of: int | None = None,
+        counted_as: tuple[CountedHarm, ...] = (),
+    ) -> "Damage":
+        """Return the damage that has one case at each of these times. Of very many times, it keeps an even sample."""
+        ordered = sorted(times_ns)
+        step = max(1, math.ceil(len(ordered) / MAX_DAMAGE_TIMES))
+        return cls(len(ordered), unit, effect, out_of, times_ns=tuple(ordered[::step]), counted_as=counted_as)
 
     @property
     def text(self) -> str:
@@ -252,11 +274,9 @@ class CheckResult(msgspec.Struct, frozen=True):
     comparison: DataComparison | None = None
     """The expected and the found data, if the finding has such values."""
     harm: Harm | None = None
-    """What a failure of this check means to clients, if the check declares that."""
+    """What a pass of this check rules out, if the check declares that."""
     tells_loss: bool = False
     """Whether `why` and the evidence already describe lost writes, so that reports need not describe them again."""
-    doubled_count: int = 0
-    """How many messages or effects the check has found more than once."""
     has_exits: bool = False
     """Whether the finding is that a node has exited on its own."""
     leaderless_ns: int = 0

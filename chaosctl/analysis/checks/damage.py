@@ -1,0 +1,30 @@
+"""Builds the kinds of `Damage` that checks of many data types state."""
+
+from collections.abc import Iterable
+
+from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Damage
+
+MISSING_WRITES: tuple[CountedHarm, ...] = ("lost-writes", "unreplicated-writes")
+"""The counts of the acknowledged writes that a final read lacks."""
+
+MISSED_WRITES: tuple[CountedHarm, ...] = (*MISSING_WRITES, "stale-reads")
+"""The counts that show that any read lacks an acknowledged write."""
+
+
+def at_least_one(finding: CheckResult, unit: str, effect: str, counted_as: tuple[CountedHarm, ...] = ()) -> CheckResult:
+    """Return a finding with the damage of its one example, for a check that has not looked for further ones.
+
+    The damage has the time of the latest evidence.
+    """
+    times_ns = sorted(fact.time_ns for fact in finding.evidence if fact.time_ns is not None)
+    damage = Damage(1, unit, effect, is_lower_bound=True, times_ns=tuple(times_ns[-1:]), counted_as=counted_as)
+    return finding.with_damage(damage)
+
+
+def missing_at_end(acknowledged_ns: Iterable[int], noun: str) -> Damage:
+    """Return the damage of the writes that were acknowledged at these times, and that a final read lacks.
+
+    It does not call them lost, because `history.visibility` decides whether they are only missing on a replica.
+    """
+    effect = "missing from a final read"
+    return Damage.of_cases(acknowledged_ns, f"acknowledged {noun}", effect, counted_as=MISSING_WRITES)
