@@ -218,6 +218,8 @@ class Pattern:
     """The event by which a node reports that it is leader. Required for faults that target `leader`."""
     stepped_down_event: str | None = None
     """The event by which a leader reports that it has stepped down."""
+    first_node_is_leader: bool = False
+    """Whether the first node always has the primary copy. A write that only other nodes lack is then not lost."""
     failover_group: Callable[[Mapping[str, Sequence[str]]], Sequence[str]] | None = None
     """Computes the leader and its standbys from the placement. Required for faults that target `standby`."""
     target_words: Mapping[str, str] = field(default_factory=dict)

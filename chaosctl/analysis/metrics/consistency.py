@@ -69,6 +69,10 @@ class LostWrites:
 
     B is judged in the same way, so one key can lose many writes.
 
+    If the system has exactly one leader during the final reads, a write that the leader's final read shows is not lost.
+    If another node lacks that write, reports call it *missing on* that node, and its check still fails. With several
+    leaders or none, no copy outranks the others, so one final read that misses a write makes it lost.
+
     The count is a lower bound if a node answered no final read, if a counter is wrong, or if a value that reads had
     missed was later overwritten. Use a set to see every loss.
 

@@ -267,6 +267,7 @@ TXN_STORE = Pattern(
     workloads=("txn-list-append", "txn-rw-register"),
     checks=("strict-serializable", "snapshot-isolation", "read-committed"),
     options=TxnStoreOptions,
+    first_node_is_leader=True,
     broken={
         "dirty-read": DirtyRead,
         "lost-update": LostUpdate,

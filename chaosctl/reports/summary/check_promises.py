@@ -77,7 +77,7 @@ def _has_lost_writes(visibility: Visibility) -> bool:
     For example, n1 returns 7, then the older value 6, and no read returns 7 again. If a client then writes 8, the final
     reads look right. Both reads must come from the same node, because another node may simply never have got the 7.
     """
-    if visibility.lost:
+    if visibility.lost or visibility.unreplicated:
         return True
     if visibility.is_guess:  # The reads do not tell which writes they include, so we cannot follow a single write.
         return False

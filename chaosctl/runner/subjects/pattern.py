@@ -249,6 +249,7 @@ class PatternSubject(Subject):
                 members=self.voters(),
                 changes_members=self.pattern.changes_members,
                 why_no_takeover=options.why_no_takeover(self.placement),
+                fixed_leader=self.nodes[0] if self.pattern.first_node_is_leader else "",
                 lingers=options.minority_serving_s(),
             ),
             timing=replace(

@@ -93,6 +93,12 @@ class Visibility:
     """False if more writes may be lost than `lost` has."""
     is_guess: bool = False
     """Whether `lost` shows only how many writes are lost at least, and not which ones or when."""
+    reads_whole_keys: bool = True
+    """Whether each read shows the whole state of its key, unlike a dequeue or a poll."""
+    unreplicated: set[Write] = field(default_factory=set)
+    """The writes that the only leader has at the end, and that other nodes lack. They are not in `lost`."""
+    lagging_nodes: set[str] = field(default_factory=set)
+    """The nodes that lack any of the `unreplicated` writes."""
 
 
 # From operations to writes and reads.

@@ -48,7 +48,7 @@ def compare_queue(recording: Recording) -> Visibility:
     absent = sorted(never_dequeued.intersection(last_waiting), key=lambda write: write.ack_index)
     lost = set(absent[dequeues.unanswered_count :])
     # Any other message that never came out may be lost too, or may still be in the queue.
-    return Visibility(writes, reads, lost, is_exact=lost == never_dequeued)
+    return Visibility(writes, reads, lost, is_exact=lost == never_dequeued, reads_whole_keys=False)
 
 
 def compare_logs(recording: Recording) -> Visibility:
@@ -72,7 +72,7 @@ def compare_logs(recording: Recording) -> Visibility:
                 if first_offset <= offsets[write] <= last_offset and write.value not in returned_values:
                     read.missed.append(write)
             reads.append(read)
-    return Visibility(writes, reads, _skipped_by_final_polls(reads))
+    return Visibility(writes, reads, _skipped_by_final_polls(reads), reads_whole_keys=False)
 
 
 def _skipped_by_final_polls(reads: list[Read]) -> set[Write]:

@@ -1,0 +1,69 @@
+"""Tells the writes that are only missing on a replica from those that are lost.
+
+If a system has a single leader at the end, that leader's data is the system's data. So a write that the leader's final
+read shows is not lost, but *unreplicated*, if the final read of another node misses it:
+
+    add 1, ok     final read at the leader: [1]     final read at n2: []      1 is missing on n2
+
+With several leaders or none, no copy outranks the others, so the write counts as lost.
+"""
+
+from collections import defaultdict
+from dataclasses import replace
+
+from chaosctl.analysis.history.leadership import terms_of
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility.accesses import Read, Visibility, Write, hashable_set
+
+
+def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:
+    """Move the lost writes that the only leader still has to `unreplicated`."""
+    finals = [read for read in visibility.reads if read.call.invoked.final]
+    leader = _only_leader(recording, finals) if visibility.lost and finals else None
+    if leader is None:
+        return visibility
+
+    leader_reads = [read for read in visibility.reads if read.call.node == leader]
+    leader_finals = [read for read in finals if read.call.node == leader]
+    if visibility.is_guess:  # A sum shows no single write, so it must lack none.
+        whole_keys = {read.key for read in leader_finals} - {read.key for read in leader_finals if read.missed}
+        returned, replaced = {write for write in visibility.lost if write.key in whole_keys}, set()
+    else:
+        returned = _returned_by(leader_finals, visibility.lost)
+        # A register returns only its newest value, which stands for the older writes unless the leader ever missed one.
+        read_keys = {read.key for read in leader_finals} if visibility.reads_whole_keys else set()
+        replaced = {write for write in _missed_by(finals) - _missed_by(leader_reads) if write.key in read_keys}
+
+    kept = visibility.lost & (returned | replaced)
+    kept_keys = {write.key for write in kept}
+    return replace(
+        visibility,
+        lost=visibility.lost - kept,
+        unreplicated=kept,
+        lagging_nodes={read.call.node for read in finals if read.missed and read.key in kept_keys} - {leader},
+        is_exact=visibility.is_exact and kept == returned,  # A newer value may hide a loss.
+    )
+
+
+def _only_leader(recording: Recording, finals: list[Read]) -> str | None:
+    """Return the node that was the leader after the last final read, if no other node was since the first."""
+    if fixed := recording.info.membership.fixed_leader:
+        return fixed
+    start_ns = finals[0].call.invoked.time
+    end_ns = max(read.call.ended_ns for read in finals)
+    begun = [term for term in terms_of(recording) if term.start_ns <= end_ns]
+    terms = [term for term in begun if not term.is_over or term.end_ns > start_ns]
+    if len(terms) != 1 or (terms[0].is_over and terms[0].end_ns < end_ns):
+        return None
+    return terms[0].node
+
+
+def _returned_by(reads: list[Read], writes: set[Write]) -> set[Write]:
+    values_by_key: defaultdict[str, set[object]] = defaultdict(set)
+    for read in reads:
+        values_by_key[read.key] |= hashable_set(read.values)
+    return {write for write in writes - _missed_by(reads) if write.value in values_by_key[write.key]}
+
+
+def _missed_by(reads: list[Read]) -> set[Write]:
+    return set().union(*(read.missed for read in reads))
