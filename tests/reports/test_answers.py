@@ -11,14 +11,13 @@ from chaosctl.cli.app import app
 pytestmark = pytest.mark.thorough
 
 OWN_CHECK = """
-from chaosctl import Harm, violated
+from chaosctl import Damage, violated
 
 class Seats:
     needs = ()
-    {harm}
 
     def judge(self, recording):
-        return violated("Seat 7 has two tickets.", duplicated=88, lost=3, exits=1)
+        return violated("Seat 7 has two tickets.", duplicated=88, lost=3, exits=1){damage}
 """
 
 
@@ -56,13 +55,19 @@ def test_the_system_is_down_for_a_whole_partition_unless_a_side_goes_on(system, 
 
 
 @pytest.mark.parametrize(
-    ("harm", "answer"), [("", "seats.py violated"), ('harm = Harm("seat sold twice")', "seat sold twice")]
+    ("damage", "answer"),
+    [("", "Seat 7 has two tickets"), ('.with_damage(Damage(2, "seat", "sold twice"))', "2 seats sold twice")],
 )
-def test_a_users_check_declares_its_harm_and_its_counts_mean_nothing(harm, answer):
-    Path("seats.py").write_text(OWN_CHECK.format(harm=harm))
+def test_a_users_check_states_its_damage_and_its_counts_mean_nothing(damage, answer):
+    Path("seats.py").write_text(OWN_CHECK.format(damage=damage))
     text = screen('system.pattern = "single"\nexpect.checks = ["seats.py"]', exit_code=1)
     assert f"consistency   {answer} (1 of " in text
     assert "doubled" not in text
+
+
+def test_a_damage_without_a_number_is_bad_input():
+    Path("seats.py").write_text(OWN_CHECK.format(damage='.with_damage(Damage("two", "seat", "sold twice"))'))
+    screen('system.pattern = "single"\nexpect.checks = ["seats.py"]', exit_code=2)
 
 
 @pytest.mark.parametrize(

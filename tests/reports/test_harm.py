@@ -92,7 +92,7 @@ def test_a_message_that_came_twice_is_the_first_answer(judged):
     for at_ms, value in [(200, 1), (300, 1), (400, None)]:
         builder.call(at_ms, 5, f="dequeue", value=value)
     summary = summary_of(judged(builder))
-    assert summary.consistency.value.startswith("1 message doubled")
+    assert summary.consistency.value.startswith("1 message delivered more than once")
     assert 'promise = "at-least-once"' in summary.reasons[-1]
 
 

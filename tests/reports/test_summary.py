@@ -233,10 +233,16 @@ def test_broadcast_shows_stable_latency(store):
     ("results", "answer", "mark"),
     [
         ({"conservation": "pass"}, "no money or goods lost or created", ""),
-        ({"conservation": "fail", "no-overdraft": "pass"}, "money or goods lost or created", "fail"),
+        ({"conservation": "fail", "no-overdraft": "pass"}, "a rule of the protocol was broken", "fail"),
+        ({"adoption": "fail", "agreement": "unknown"}, "a rule of the protocol was broken", "fail"),
+        (
+            {"adoption": "fail", "agreement": "pass"},
+            "a rule of the protocol was broken, but no data was damaged",
+            "fail",
+        ),
+        ({"own-invariant": "fail", "agreement": "pass"}, "an invariant was broken", "fail"),
         ({"conservation": "unknown", "no-overdraft": "pass"}, "not proven", "unknown"),
         ({"mine.py": "pass"}, "no violation", ""),
-        ({"mine.py": "fail"}, "mine.py violated", "fail"),
         ({}, "not checked", ""),
     ],
 )

@@ -105,6 +105,15 @@ def harm_of(check: Check) -> Harm | None:
         raise BadInput(f"{type(check).__name__}: `harm` has a wrong field: {error}.") from error
 
 
+def require_valid_damage(name: str, result: CheckResult) -> None:
+    """Raise BadInput if a user's check has stated its damage with a wrong type, which verdict.json could not store."""
+    stated = {"damage": result.damage, "incident": result.incident, "comparison": result.comparison}
+    try:
+        msgspec.json.decode(msgspec.json.encode({"result": result.result, **stated}), type=CheckResult)
+    except (msgspec.ValidationError, TypeError) as error:
+        raise BadInput(f'{name}: {error}. Write a damage such as Damage(2, "seat", "sold twice").') from error
+
+
 def untested_if_disk_lost(recording: Recording, finding: CheckResult) -> CheckResult:
     """Turn a finding into `untested` if a fault erased data that a node had already synced to its disk.
 

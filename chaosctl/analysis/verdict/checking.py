@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
-from chaosctl.analysis.checks.check import Check, Timing, harm_of, timing_of
+from chaosctl.analysis.checks.check import Check, Timing, harm_of, require_valid_damage, timing_of
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.recording import Recording, RunInfo
@@ -102,6 +102,8 @@ def run_check(
     reason.
     """
     result = _result_or_unknown(name, check, recording, on_misfit)
+    if is_user_file(name):
+        require_valid_damage(name, result)
     return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL), harm=result.harm or harm_of(check))
 
 

@@ -1,30 +1,36 @@
 """Lists the kinds of harm that a run has found or ruled out, each with the faults behind it.
 
-A *harm* is what a failure does to clients or their data. We learn of harm in two ways. Each check declares the `Harm`
-that its failure means, such as "wrong answer". Some kinds of harm are also counted, such as stale reads.
+A *harm* is what a failure does to clients or their data. We learn of harm in two ways. Each finding states its own
+`Damage`, such as "10 units of money created". Lost writes and stale reads are also counted for the whole run.
 
-A count tells the reader more, so it replaces the words of a failed check that lists this count in `Harm.counted_as`. A
+A check may stop at its first counterexample, so a count replaces the damage that it includes (`Damage.counted_as`). A
 count is also reported if no check forbids the harm, because the design allows it. For example:
 
-    linearizable failed, 12 reads were stale      "12 of 90 reads stale"
-    linearizable failed, no read was stale        "wrong answer"
-    convergence failed, 12 reads were stale       "replicas that stay different", then the allowed stale reads
+    linearizable failed, 12 reads were stale    "12 of 90 reads stale"
+    linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
+    convergence failed, 12 reads were stale     "1 of 5 keys still different between replicas", then the stale reads
+    one-vote-a-term failed, and nothing else    "a rule of the protocol was broken, but no data was damaged"
 """
 
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Damage, DataComparison, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
 from chaosctl.analysis.verdict.losses import Miss, are_one_cause, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
+from chaosctl.support.user_code import is_user_file
 
 
 class BlamedFaults(NamedTuple):
@@ -50,21 +56,24 @@ class FoundHarm(NamedTuple):
 
 
 def found_harms(run: StoredRun) -> list[FoundHarm]:
-    """Return the harm of the failed checks in their order, and then the harm that was only counted."""
+    """Return the harm of the failed checks, and then the harm that was only counted.
+
+    Checks with expected and found data come first, because "10 units of money created" matters more than how it arose.
+    """
     counted = _counted_harms(run)
-    failed = {name: check for name, check in failed_checks(run).items() if is_about_consistency(check)}
+    failed = failed_checks(run)
     harms: list[FoundHarm] = []
-    for name, check in failed.items():
-        harms += _harms_of_check(name, check, counted)
-    if failed and not harms:  # A rule of a protocol is broken, and no client has suffered from that yet.
-        name = next(iter(failed))
-        harms.append(FoundHarm(f"{name} violated", name))
+    for name in sorted(failed, key=lambda name: failed[name].comparison is None):
+        harms += _harms_of_check(name, failed[name], counted)
+    broken_rules = [name for name, check in failed.items() if is_about_consistency(check)]
+    if broken_rules and not harms:
+        harms.append(FoundHarm(_broken_rule_text(run), broken_rules[0]))
     harms += [FoundHarm(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
 
-    first_by_text: dict[str, FoundHarm] = {}
+    first_of_kind: dict[object, FoundHarm] = {}
     for harm in harms:
-        first_by_text.setdefault(harm.text, harm)
-    return [harm._replace(causes=_causes_of(run, harm)) for harm in first_by_text.values()]
+        first_of_kind.setdefault((harm.damage.unit, harm.damage.effect) if harm.damage else harm.text, harm)
+    return [harm._replace(causes=_causes_of(run, harm)) for harm in first_of_kind.values()]
 
 
 def damage_times_ns(run: StoredRun) -> dict[str, tuple[int, ...]]:
@@ -84,9 +93,22 @@ def _harms_of_check(name: str, check: CheckResult, counted: dict[CountedHarm, Da
     for damage in check.damage:
         if set(forbidden).isdisjoint(damage.counted_as):
             harms.append(FoundHarm(damage.text, name, damage=damage))
-    if check.harm and not harms:
-        return [FoundHarm(check.harm.text, name)]
+    if not harms and is_user_file(name) and is_about_consistency(check):
+        return [FoundHarm(check.why.removesuffix("."), name)]  # Only its author knows what its failure means.
     return harms
+
+
+def _broken_rule_text(run: StoredRun) -> str:
+    """Return the answer if no failed check states any damage. It denies damage only if the run has ruled that out."""
+    assert run.verdict is not None, "a check has failed"
+    checks = {name: check for name, check in run.verdict.checks.items() if is_about_consistency(check)}
+    if not all(describe_check(name) for name, check in checks.items() if check.result is Verdict.FAIL):
+        return "an invariant was broken"  # It is the pattern's own, and may well be about data.
+
+    results_about_data = {check.result for check in checks.values() if check.harm or check.damage}
+    if results_about_data == {Verdict.PASS} and run.recording.complete and not _counted_harms(run):
+        return "a rule of the protocol was broken, but no data was damaged"
+    return "a rule of the protocol was broken"
 
 
 def _causes_of(run: StoredRun, harm: FoundHarm) -> Sequence[BlamedFaults]:
@@ -167,7 +189,7 @@ def blamed_faults(run: StoredRun) -> list[FaultPeriod]:
 def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:
     """Return the causes of the lost writes or the stale reads, if reads show them. Other metrics have none."""
     misses = []
-    if metric == "stale-reads" and (stale_read := first_stale_read(recording)):
+    if metric in ("stale-reads", "unreplicated-writes") and (stale_read := first_stale_read(recording)):
         misses = [stale_read]
     elif metric in ("lost-writes", "stale-reads"):  # Reads that miss a lost write are stale too.
         misses = main_losses(recording)
@@ -225,16 +247,20 @@ def _counted_harms(run: StoredRun) -> dict[CountedHarm, Damage]:
         counted["lost-writes"] = Damage(
             int(lost.value), f"acknowledged {_noun(run)}", "lost", is_lower_bound=lost.is_lower_bound, times_ns=times_ns
         )
-    doubled_count = max((check.doubled_count for check in failed_checks(run).values()), default=0)
-    if doubled_count:
-        counted["doubled-writes"] = Damage(doubled_count, _noun(run), "doubled")
+    # Without the metric, the history may be one that cannot be compared.
+    if lost and (visibility := visibility_of(run.recording)).unreplicated:
+        acknowledged_ns = (write.call.ended_ns for write in visibility.unreplicated)
+        nodes = " or ".join(sorted(visibility.lagging_nodes))
+        damage = Damage.of_cases(
+            acknowledged_ns, f"acknowledged {_noun(run)}", f"on the leader, but missing on {nodes}"
+        )
+        if visibility.is_guess:
+            damage = replace(damage, is_lower_bound=True, times_ns=())
+        counted["unreplicated-writes"] = damage
     if stale and stale.value:
         times_ns = tuple(read.call.ended_ns for read in checked_reads(run.recording) if read.is_stale)
         stale_count = round(stale.value * stale.samples)
         counted["stale-reads"] = Damage(stale_count, "read", "stale", out_of=stale.samples, times_ns=times_ns)
-    damaging = overall_value(run, "damaging-writes")
-    if damaging and damaging.value:
-        counted["damaging-writes"] = Damage(int(damaging.value), "write of an old leader", "accepted")
     return counted
 
 

@@ -65,9 +65,11 @@ def harm_rows(run: StoredRun) -> list[SummaryRow]:
     if may_hide_loss(run):
         rows.append(SummaryRow(CONSISTENCY, "writes may be lost", "later writes would hide that"))
 
+    if any(harm.check for harm in harms):
+        return rows + _overlap_of_leaders(run)
     if is_proven:
         rows += _ruled_out_rows(run, has_harm=bool(harms), has_checks=bool(results))
-    elif Verdict.FAIL not in results:
+    else:
         result = Verdict.UNKNOWN if Verdict.UNKNOWN in results else ""
         rows.append(SummaryRow(CONSISTENCY, "not proven", _tally(run), result))
     return rows + _overlap_of_leaders(run)
