@@ -100,6 +100,11 @@ def depends_on_time(name: str) -> bool:
     return name not in METRICS or getattr(load(name), "depends_on_time", True)
 
 
+def measures_damage(name: str) -> bool:
+    """Return whether any value above 0 of this built-in metric is damage to data, as with lost writes."""
+    return name in METRICS and getattr(load(name), "measures_damage", False)
+
+
 @garbage_collector.paused()
 def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
     """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""

@@ -81,6 +81,7 @@ class LostWrites:
     """
 
     depends_on_time: ClassVar[bool] = False
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
@@ -109,6 +110,7 @@ class StaleReads:
     """
 
     counts_violations: ClassVar[bool] = True
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase", "side")
@@ -163,6 +165,7 @@ class ConflictingWrites:
     """
 
     depends_on_time: ClassVar[bool] = False
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()
@@ -187,6 +190,7 @@ class Overdrawn:
     """
 
     depends_on_time: ClassVar[bool] = False
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "money"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ()

@@ -160,6 +160,7 @@ class DamagingWrites:
     """
 
     depends_on_time: ClassVar[bool] = False
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "writes"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)

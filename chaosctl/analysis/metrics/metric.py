@@ -45,13 +45,15 @@ Dimension = Literal["phase", "side", "f", "node", "region", "fault"]
 class Metric(Protocol):
     """What a metric class must have. `chaosctl list` prints its docstring.
 
-    Four more class attributes are optional:
+    Five more class attributes are optional:
 
     - `needs`: what an experiment must have for this metric, such as a leader (see `needs.py`).
     - `types`: the kinds into which the metric splits its value, such as the causes of aborts.
     - `depends_on_time`: False if a slow machine cannot make the value worse in a correct system, as with lost writes.
     - `counts_violations`: True if the value depends on time, but a system that promises 0 keeps that on any machine,
       as with stale reads.
+    - `measures_damage`: True if any value above 0 is damage to data. Reports then give it no tick, even if it meets a
+      threshold.
 
     `chaosctl validate` uses the first two to reject a threshold that could never have a value.
     """

@@ -38,6 +38,7 @@ class FracturedReads:
     """
 
     counts_violations: ClassVar[bool] = True
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
@@ -57,6 +58,7 @@ class DirtyReads:
     """Share of audits that saw a transfer which was undone later."""
 
     depends_on_time: ClassVar[bool] = False
+    measures_damage: ClassVar[bool] = True
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
     dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
