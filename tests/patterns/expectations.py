@@ -189,7 +189,7 @@ EXPECTATIONS = {
         latencies_ms={"transfer": STEP_BY_STEP, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("committed", "empty_rollback"),
-        price="half done, between its steps",
+        price="partially committed",
     ),
     "message-transaction": Expectations(
         # Like outbox, it answers when the payer's node has committed.
@@ -198,13 +198,13 @@ EXPECTATIONS = {
         # Without its broker, it serves the audits, and the half of the transfers that is local.
         node_loss=NodeLoss.HALF_SERVED,
         rare_events=("committed", "aborted", "checked", "message_done"),
-        price="half done, until it was delivered",
+        price="partially committed",
     ),
     "outbox": Expectations(
         latencies_ms={"transfer": LOCAL_WRITE, "audit": {CLIENT}},
         node_loss=NodeLoss.LATE_DELIVERY,
         rare_events=("committed", "message_done", "parked", "reconciled"),
-        price="half done, until it was relayed",
+        price="partially committed",
     ),
 }
 

@@ -674,7 +674,7 @@ ORDERS = Pattern(
         Reserve: "reserve a unit for order {number}",
         Settled: "settles order {order}: it is {status}",
     },
-    price={"convergence-time": "until an order was settled and seen everywhere"},
+    price={"convergence-time": "with an order not yet settled everywhere"},
     options=OrdersOptions,
     settle=1.0,
     broken={

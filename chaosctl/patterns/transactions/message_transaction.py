@@ -743,7 +743,7 @@ MESSAGE_TRANSACTION = Pattern(
     },
     target_words={"participant": "resource-manager"},
     price={
-        "convergence-time": "with a transfer half done, until it was delivered",
+        "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of the audits saw half a transfer",
     },
     vulnerable_step=VulnerableStep(

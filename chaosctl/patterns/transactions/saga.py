@@ -438,7 +438,7 @@ SAGA = Pattern(
     walkthrough=WALKTHROUGH,
     target_words={"coordinator": "orchestrator", "participant": "resource-manager"},
     price={
-        "convergence-time": "with a transfer half done, between its steps",
+        "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of the audits saw half a transfer",
     },
     vulnerable_step=VulnerableStep(

@@ -131,7 +131,7 @@ OUTBOX = Pattern(
     },
     target_words={"participant": "resource-manager"},
     price={
-        "convergence-time": "with a transfer half done, until it was relayed",
+        "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of the audits saw half a transfer",
     },
     vulnerable_step=VulnerableStep(
