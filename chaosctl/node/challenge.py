@@ -30,6 +30,8 @@ class Played(NamedTuple):
     It tells lost data from data that is still on its way. It is filled in only if the game would fail, so that a game
     which passes never reports lost data.
     """
+    damage: Sequence[Any] = ()
+    """Each `Damage` that the report would state if the player finished now, with `amount`, `unit` and `effect`."""
 
     def reported(self, event: str) -> list[dict[str, Any]]:
         """Return the fields of each event with this name, with its `node` and its `time`."""

@@ -7,7 +7,8 @@ In a game, the *clients' card* is a few sentences that compare what clients were
 
 `played.tables` is the data that the nodes have now, and `played.final_tables` is the data that they will have once all
 faults have healed. A card needs both to tell lost data from data that is still on its way. `final_tables` is empty
-unless the game would fail its checks, so a game that passes never reports a loss or a stale read.
+unless the game would fail its checks, so a game that passes never reports a loss or a stale read. Amounts of
+damage come from `played.damage`, so a card agrees with the report.
 """
 
 from collections.abc import Iterator
@@ -49,14 +50,18 @@ def sum_of_accounts(played: Played) -> Iterator[CardLine]:
     """Yield where the money is: in the accounts, on its way between them, lost or created."""
     opening = sum(played.options.opening_balances().values())
     held = _sum_of_balances(played.tables)
-    held_in_the_end = _sum_of_balances(played.final_tables) if played.final_tables else opening
-    # Money counts as created or lost only if the sum is wrong both now and after all faults have healed.
-    created = min(held, held_in_the_end) - opening
-    lost = opening - max(held, held_in_the_end)
-    if created > 0:
-        yield CardLine(f"The accounts hold {held} of {opening}: {created} came from nowhere.", is_harm=True)
-    elif lost > 0:
-        yield CardLine(f"The accounts hold {held} of {opening}: {lost} will never arrive.", is_harm=True)
+    signs = {"created": 1, "lost": -1}
+    damage = [
+        each for each in played.damage if each.effect in signs and each.unit in ("unit of money", "unit of goods")
+    ]
+    held_in_the_end = opening + sum(signs[each.effect] * each.amount for each in damage)
+    damage_text = ", ".join(each.text for each in damage)
+    if damage and held == held_in_the_end:
+        yield CardLine(f"The accounts hold {held} of {opening}: {damage_text}.", is_harm=True)
+    elif damage and held != opening:  # Transfers are in flight, or a part of the damage is yet to come.
+        yield CardLine(
+            f"The accounts hold {held} of {opening}, and will end with {held_in_the_end}: {damage_text}.", is_harm=True
+        )
     elif held < opening:
         yield CardLine(f"{held} in the accounts + {opening - held} on its way = {opening}.")
     elif held > opening:

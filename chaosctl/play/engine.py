@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.files.findings import Damage
 from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.node.challenge import TablesByName
@@ -55,6 +56,8 @@ class Forecast(msgspec.Struct):
     downtime: str
     final_tables: TablesByName
     """The data of the nodes after the faults have healed. It is empty unless the verdict is "fail"."""
+    damage: tuple[Damage, ...] = ()
+    """The damage for which checks would fail."""
 
 
 class RemedyComparison(msgspec.Struct):

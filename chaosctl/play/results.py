@@ -20,6 +20,7 @@ from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
+from chaosctl.reports.details.harms import found_harms
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.wording.formatting import format_measured, span_text
 from chaosctl.runner.result import RunResult
@@ -53,8 +54,9 @@ class JudgedGame(NamedTuple):
         else:
             why = summary.consistency.value
         final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
+        damage = tuple(harm.damage for harm in found_harms(summary.run) if harm.check and harm.damage)
         return Forecast(
-            now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables
+            now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables, damage
         )
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
@@ -121,7 +123,8 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
 
     events = rows_between(view.rows.events, 0, now_ns)
     final_tables = view.forecast.final_tables if view.forecast else {}
-    played = Played(now_ns, options_of(view.plan), calls, events, tables_in(view.snapshots), final_tables)
+    damage = view.forecast.damage if view.forecast else ()
+    played = Played(now_ns, options_of(view.plan), calls, events, tables_in(view.snapshots), final_tables, damage)
     is_met = False
     try:
         with converting_errors():
