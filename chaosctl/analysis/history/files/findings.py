@@ -134,8 +134,8 @@ class Harm(msgspec.Struct, frozen=True):
 
     text: str
     """A few words that fit after "no" in the row "consistency" of a report, as in "no lock held twice"."""
-    counted_as: tuple[CountedHarm, ...] = ()
-    """The counts that the check forbids. If it fails, reports give each that is above 0 as part of its damage."""
+    counted_as: tuple[str, ...] = ()
+    """The counts that the check forbids, such as "lost-writes". If it fails, reports give each that is above 0."""
     is_main: bool = True
     """Whether this is the harm that the workload mainly tests for, as "lock held twice" is for a lock.
 
