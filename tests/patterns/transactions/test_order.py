@@ -69,7 +69,7 @@ def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
             ("saga", "no-idempotence", "single-effect"),
             ("saga", "unlogged-begin", "eventual-atomicity"),
             ("outbox", "no-dedup", "single-effect"),
-            ("outbox", "mark-first", "eventual-atomicity"),
+            ("outbox", "mark-first", "reconciles-exactly"),
             ("outbox", "no-compensation", "eventual-atomicity"),
             ("outbox", "send-before-commit", "eventual-atomicity"),
             ("message-transaction", "no-dedup", "single-effect"),

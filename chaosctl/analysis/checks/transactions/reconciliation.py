@@ -61,7 +61,7 @@ class ReconcilesExactly:
             certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
             event = (certain or invented)[0]
             report = f"reported {event.subject}"
-            why = f"{event.node} {report}, but there was no error."
+            why = f"{event.node} {report}, but no fault had damaged that record, and no broker had lost it."
             finding = violated(why, event_evidence(event, report), **counts)
             finding = untested_if_disk_lost(recording, about_transfer(recording, finding, event.gid))
             return finding if certain else suspected_on_busy_machine(finding, recording)

@@ -1,7 +1,6 @@
 """Broken variants: common bugs with a local message table; each overrides one step of its role."""
 
 from chaosctl.node.role import Role, Transaction
-from chaosctl.patterns.transactions.events import MessageDone
 from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage
 from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
@@ -26,15 +25,13 @@ class IgnoresInbox(ResourceManager):
 
 
 class MarksFirst(ResourceManager):
-    """Marks a message as sent before it sends it. If the message is lost, it is not repeated."""
+    """Marks a message as sent before it sends it. If the message is lost, only reconciliation repeats it."""
 
     violates = "eventual-atomicity"
 
     async def relay_one(self, message: OutboxMessage) -> None:
         """Mark the message, then send it once."""
-        async with self.database.transaction("mark") as transaction:
-            await transaction.delete(f"outbox/{message.gid}")
-            self.emit(MessageDone(message=message.gid), durable=True)
+        await self.mark_as_sent(message.gid)
         await self.hand_over(message)
 
 
