@@ -28,7 +28,7 @@ from chaosctl.analysis.history.event_types.consensus import (
 from chaosctl.analysis.history.events import events_of, iter_events, json_key
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, passed, violated
 
 
 class LogAgreement:
@@ -54,11 +54,7 @@ class LogAgreement:
             if json_key(first.command) != json_key(event.command):
                 why = f"Nodes applied two different commands at index {event.index}."
                 finding = violated(why, _applied_evidence(first), _applied_evidence(event))
-                row = ComparedValue(f"on {event.node}", value_text(first.command), value_text(event.command))
-                finding = finding.about("log entry", event.index).with_comparison(
-                    f"Command at index {event.index}", row
-                )
-                return finding.with_damage(_conflicting_commands(recording))
+                return finding.about("log entry", event.index).with_damage(_conflicting_commands(recording))
             if previous_index is not None and event.index not in (previous_index, previous_index + 1):
                 why = f"{event.node} applied index {event.index} right after index {previous_index}."
                 finding = violated(why, _applied_evidence(event))

@@ -153,7 +153,7 @@ def _damage_of(inference: Inference, anomalies: list[Anomaly]) -> Damage:
     """Count the transactions in these anomalies of one kind. It is a lower bound, as we do not seek every cycle."""
     numbers = set(chain.from_iterable(anomaly.txns for anomaly in anomalies))
     times_ns = (inference.txns[number].call.invoked.time for number in numbers)
-    counted_as = MISSED_WRITES if anomalies[0].order is Order.REALTIME else ()
+    counted_as = MISSED_WRITES if anomalies[0].is_stale_read else ()
     damage = Damage.of_cases(times_ns, "transaction", f"involved in {anomalies[0].title}", counted_as=counted_as)
     return replace(damage, is_lower_bound=True)
 

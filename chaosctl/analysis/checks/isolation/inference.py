@@ -59,11 +59,16 @@ class Anomaly:
         return {number: f"T{position}" for position, number in enumerate(dict.fromkeys(self.txns), start=1)}
 
     @property
+    def is_stale_read(self) -> bool:
+        """Whether a transaction only missed a write that came before it in time."""
+        return self.kind == "G-single" and self.order is not Order.NONE and not self.is_lost_update
+
+    @property
     def title(self) -> str:
         """The common name of such anomalies, as in "2 transactions involved in lost updates"."""
         if self.is_lost_update:
             return TITLES["lost-update"]
-        if self.kind == "G-single" and self.order is not Order.NONE:
+        if self.is_stale_read:
             return "stale reads"
         return TITLES.get(self.kind, "dependency cycles")
 
@@ -75,7 +80,7 @@ class Anomaly:
         if self.order is Order.NONE:
             return MEANINGS[self.kind]
         in_order = "in the same session" if self.order is Order.PROCESS else "in real time"
-        if self.kind == "G-single":
+        if self.is_stale_read:
             return f"stale read: a transaction missed a write that came before it {in_order}"
         return f"{MEANINGS[self.kind]}, {in_order}"
 

@@ -181,10 +181,9 @@ class Damage(msgspec.Struct, frozen=True):
     def text(self) -> str:
         """The damage in words, such as "10 units of money created" or "at least 1 of 90 reads stale"."""
         number = f"at least {self.amount}" if self.is_lower_bound else str(self.amount)
-        if self.out_of is not None:
-            number += f" of {self.out_of}"
         noun, of, rest = self.unit.partition(" of ")
-        return f"{number} {plural(self.out_of or self.amount, noun)}{of}{rest} {self.effect}"
+        counted = plural(self.amount, noun) if self.out_of is None else f"of {self.out_of} {noun}s"
+        return f"{number} {counted}{of}{rest} {self.effect}"
 
 
 class Incident(msgspec.Struct, frozen=True):
