@@ -56,6 +56,7 @@ def _failed_verdict():
             "election-safety": {
                 "result": "fail",
                 "why": "two leaders in term 1",
+                "damage": [{"amount": 2, "unit": "leader", "effect": "elected in term 1"}],
                 "evidence": [finding],
             },
         },

@@ -41,7 +41,7 @@ def test_verdict_comes_first(store):
     first, _, answer, *_ = terminal_report(store(*failed_run())).splitlines()
     assert "FAIL" in first
     assert "expected pass" in first
-    assert "two leaders in one term" in answer
+    assert "2 leaders elected in term 1" in answer
 
 
 def test_worst_checks_come_first(store):

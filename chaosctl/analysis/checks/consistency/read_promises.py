@@ -91,9 +91,9 @@ class EventualReads:
             finals = successful_calls(recording, "read", final=True)
             if not finals:
                 return too_few_final_reads(recording, "No final read was answered.")
-            if finding := most_severe(_final_read_violations(recording, finals)):
+            if worst := most_severe(_final_read_violations(recording, finals)):
                 # The nodes may still have been exchanging writes, so this fails only if they had enough time.
-                return overdue_in_final_read(recording, finals[0], recording.info.end_ns, finding)
+                return overdue_in_final_read(recording, finals[0], recording.info.end_ns, worst)
 
         if not hits:
             return too_few_operations(recording, "No read found a value.")
