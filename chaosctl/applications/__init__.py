@@ -6,7 +6,7 @@ fault, and compares what they change with what they change without the fault. On
 This page follows a real trial (tests/applications/oracle/recorded/polled-counter-bug.jsonl.gz). The application counts
 votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both in one transaction.
 
-1. Warm-up (`execution/warm_up.py`). chaosctl starts the application, runs the scenario, and notes the messages that
+1. Warm-up (`execution/warm_up/`). chaosctl starts the application, runs the scenario, and notes the messages that
    each request causes between the services. Two of them are:
 
        api -> db: COMMIT (INSERT votes, UPDATE totals)

@@ -1,10 +1,14 @@
 """Runs trials on one instance of an application, and records them. Only this package touches a running program.
 
 Start reading at `trial.py`, which names the module for each phase of a trial. `repetition.py` decides how often a
-trial runs. `driver.py` hands it the trials, after `warm_up.py` has learned what each request does without a fault.
+trial runs, and `driver.py` hands it the trials. Three folders follow the order of events:
 
-All of them work through the `Harness`, which joins three parts: `client.py` sends single requests, `playback.py` takes
-the scenario to the request under test, and `changes.py` reads what the application has changed.
+    warm_up/     learns what each request does without a fault
+    injection/   sends the request of a trial into its fault
+    follow_up/   waits for late work, and tests that the application recovers
+
+All of them work through the `Harness`, which joins three parts: `client.py` sends single requests, `scenario/` takes
+the scenario to the request under test, and `changes/` reads what the application has changed.
 
 Of the oracle, this package knows only `next_step.py`: wait, sample again, or done.
 """

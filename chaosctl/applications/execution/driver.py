@@ -6,21 +6,21 @@ from typing import NamedTuple, Protocol
 import trio
 
 from chaosctl.analysis.history.event_types.runner import NotTried
-from chaosctl.applications.execution.background import Background
-from chaosctl.applications.execution.changes import ChangeWatcher
+from chaosctl.applications.execution.changes.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
+from chaosctl.applications.execution.follow_up.more_references import MoreReferences, TrialCache
+from chaosctl.applications.execution.follow_up.recovery import RecoveryCheck
+from chaosctl.applications.execution.follow_up.scenario_check import ScenarioCheck
+from chaosctl.applications.execution.follow_up.silent_replicas import SilentReplicas
+from chaosctl.applications.execution.follow_up.stacks import StackWatcher
 from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import Harness
-from chaosctl.applications.execution.more_references import MoreReferences, TrialCache
-from chaosctl.applications.execution.recovery import RecoveryCheck
 from chaosctl.applications.execution.repetition import TrialRepeater
-from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.execution.scenario_check import ScenarioCheck
-from chaosctl.applications.execution.silent_replicas import SilentReplicas
-from chaosctl.applications.execution.slow_timers import SlowTimers
-from chaosctl.applications.execution.stacks import StackWatcher
 from chaosctl.applications.execution.trial import TrialRunner
-from chaosctl.applications.execution.warm_up import WarmUpCache, WarmUpRun
+from chaosctl.applications.execution.warm_up.background import Background
+from chaosctl.applications.execution.warm_up.replicas import Replicas
+from chaosctl.applications.execution.warm_up.slow_timers import SlowTimers
+from chaosctl.applications.execution.warm_up.warm_up import WarmUpCache, WarmUpRun
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.records.events import ResetTried, WarmedUp
 from chaosctl.applications.records.trials import Trial

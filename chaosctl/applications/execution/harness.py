@@ -1,9 +1,9 @@
 """The test harness of one instance: brings the scenario to a request, and makes reference runs of that request.
 
-A reference run has no fault, so the application itself gives the right answer for every trial. `warm_up.py` makes the
+A reference run has no fault, so the application itself gives the right answer for every trial. `warm_up/` makes the
 first reference runs. A reference run of two requests in a row is made when a trial first needs it.
 
-As in `playback.py`, an *iteration* is one run of the user's scenario, and a *step* is one of its requests. To test the
+As in `scenario/`, an *iteration* is one run of the user's scenario, and a *step* is one of its requests. To test the
 step `POST /pay`, for example, the harness starts a new iteration, passes on the earlier requests that create the order,
 and stops when the scenario sends `POST /pay`. The caller then sends that request, with or without a fault.
 """
@@ -17,12 +17,19 @@ import trio
 
 from chaosctl.applications.execution.answers import redacted_answer
 from chaosctl.applications.execution.branches import Branches
-from chaosctl.applications.execution.changes import ChangeWatcher
+from chaosctl.applications.execution.changes.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
-from chaosctl.applications.execution.playback import Diverged, Playback, Scenario, ScenarioEnd, ScenarioStep, SentStep
-from chaosctl.applications.execution.prediction import Unpredictable, predict
-from chaosctl.applications.execution.serial_order import SerialOrder
-from chaosctl.applications.execution.transcripts import Transcript
+from chaosctl.applications.execution.scenario.playback import (
+    Diverged,
+    Playback,
+    Scenario,
+    ScenarioEnd,
+    ScenarioStep,
+    SentStep,
+)
+from chaosctl.applications.execution.scenario.prediction import Unpredictable, predict
+from chaosctl.applications.execution.scenario.serial_order import SerialOrder
+from chaosctl.applications.execution.scenario.transcripts import Transcript
 from chaosctl.applications.experiment.trials import Race
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.records.events import ReferenceRunEnded, WarmedUp
@@ -142,7 +149,7 @@ class Harness:
         """Bring new iterations up to the first of one or two steps, and end them afterwards. Raises Diverged.
 
         A race of two users gets an iteration for each user. Otherwise one iteration supplies all requests. If the
-        scenario has not sent the later request yet, we predict that request (`prediction.py`).
+        scenario has not sent the later request yet, we predict that request (`scenario/prediction.py`).
         """
         earliest = min(steps, key=lambda step: step.number)
         latest = max(steps, key=lambda step: step.number)

@@ -4,7 +4,7 @@ A trial with a `count` runs up to that many times, until it goes wrong. Each of 
 
 - The fault did not happen, and that may have been chance.
 - The scenario has timed out while we waited for late work, so its assertions did not count.
-- A failover gets a *follow-up*: one more request after the failed replica is back (`failover.py`).
+- A failover gets a *follow-up*: one more request after the failed replica is back (`injection/failover.py`).
 - The programs were restarted before that follow-up, so the failover has to happen again.
 """
 

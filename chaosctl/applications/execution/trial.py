@@ -6,13 +6,13 @@ trial takes a new iteration up to one step, and sends that request into a fault,
 
 Each phase sees the records of the phases before it, and adds a frozen record of its own:
 
-    injection.py          sends the requests into the fault                          Injection
-    attempts.py           sends a failed request again, as its client would          FirstAttempt
-    late_work.py          reads the changes until no more work comes                 Observation, Waiting
-    stacks.py             notes what the programs have logged meanwhile              Stacks
-    scenario_check.py     lets the scenario go on, so that its assertions count      ScenarioResult
-    recovery.py           tests that the application works again                     RecoveryResult
-    more_references.py    adds reference runs, and looks for lasting harm            a later run
+    injection/injection.py          sends the requests into the fault                          Injection
+    injection/attempts.py           sends a failed request again, as its client would          FirstAttempt
+    follow_up/late_work.py          reads the changes until no more work comes                 Observation, Waiting
+    follow_up/stacks.py             notes what the programs have logged meanwhile              Stacks
+    follow_up/scenario_check.py     lets the scenario go on, so that its assertions count      ScenarioResult
+    follow_up/recovery.py           tests that the application works again                     RecoveryResult
+    follow_up/more_references.py    adds reference runs, and looks for lasting harm            a later run
 
 No phase judges. To know when it has seen enough, a phase may ask the oracle for advice (`next_step.py`).
 One trial affects the next through the reference runs, the `RecoveryCheck` and the futile waits (`futile_waits.py`).
@@ -23,19 +23,19 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from chaosctl.applications.execution.attempts import Attempts
-from chaosctl.applications.execution.failover import Failover, failover_for
+from chaosctl.applications.execution.follow_up.late_work import LateWork
+from chaosctl.applications.execution.follow_up.more_references import MoreReferences
+from chaosctl.applications.execution.follow_up.recovery import STUCK, RecoveryCheck
+from chaosctl.applications.execution.follow_up.scenario_check import ScenarioCheck
+from chaosctl.applications.execution.follow_up.stacks import StackWatcher
 from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import Harness
-from chaosctl.applications.execution.injection import Injector
-from chaosctl.applications.execution.late_work import LateWork
-from chaosctl.applications.execution.more_references import MoreReferences
-from chaosctl.applications.execution.playback import Diverged, ScenarioStep
-from chaosctl.applications.execution.recovery import STUCK, RecoveryCheck
-from chaosctl.applications.execution.replicas import Replicas
-from chaosctl.applications.execution.scenario_check import ScenarioCheck
-from chaosctl.applications.execution.serial_order import serial_orders
-from chaosctl.applications.execution.stacks import StackWatcher
+from chaosctl.applications.execution.injection.attempts import Attempts
+from chaosctl.applications.execution.injection.failover import Failover, failover_for
+from chaosctl.applications.execution.injection.injection import Injector
+from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep
+from chaosctl.applications.execution.scenario.serial_order import serial_orders
+from chaosctl.applications.execution.warm_up.replicas import Replicas
 from chaosctl.applications.experiment.trials import CrashTrial
 from chaosctl.applications.oracle.next_step import SampleAgain, next_step
 from chaosctl.applications.records.trials import Absence, Injection, RecoveryResult, ScenarioResult, Trial
@@ -190,7 +190,7 @@ class TrialRunner:
             await self.health.renew_programs()
 
     def _servers_to_read_at_commits(self, trial: Trial) -> list[str]:
-        """Return the servers to read between the commits of a trial, to see the steps of an abort (`stages.py`).
+        """Return the servers to read between a trial's commits, to see the steps of an abort (`changes/stages.py`).
 
         That is useful only if the request has several transactions. A race gets no such readings, because each reading
         pauses a commit, which would change the order of the race.

@@ -37,7 +37,7 @@ HoldEnd = Literal["timeout", "compensation", "recovery", "timer"]
 RaceEnd = Literal["lock-expiry", "poll"]
 
 Until = Literal[HoldEnd, RaceEnd, "takeover"]
-"""What a trial waits for while it holds a message (`execution/holds.py` and `execution/failover.py`)."""
+"""What a trial waits for while it holds a message (`holds.py` and `failover.py` in `execution/injection/`)."""
 
 Failure = Literal["pause", "crash", "isolation"]
 """How a replica fails in a failover."""
@@ -351,7 +351,7 @@ class FailoverTrial(TrialAtMessage):
         return self
 
     def injected(self) -> Fault:
-        """Return the failure of the replica. `execution/failover.py` holds the message, and chooses the moment."""
+        """Return the failure of the replica. `execution/injection/` holds the message, and chooses the moment."""
         when = self.when.as_when()
         match self.by:
             case "pause":

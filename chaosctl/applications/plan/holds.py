@@ -1,4 +1,4 @@
-"""Chooses the messages that are held until something happens (`applications/execution/holds.py`).
+"""Chooses the messages that are held until something happens (`applications/execution/injection/holds.py`).
 
 Such a trial is slow, because it waits for a timer of the application. So if several requests make the same kind of
 call, that call is usually held in only one of them.

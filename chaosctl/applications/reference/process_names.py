@@ -2,7 +2,7 @@
 
 A word such as the worker ID "w17" looks constant until a crash trial starts a new process. It then differs from the
 reference runs, just as a value that the crash has harmed would. We tell the two apart by what further restarts do to
-the word, and never by the name of its column (`execution/later_runs.py` makes these runs):
+the word, and never by the name of its column (`execution/follow_up/later_runs.py` makes these runs):
 
                         warm-up          a restart    another restart
     a process name      w17  w17  w17    w42          w58  w58

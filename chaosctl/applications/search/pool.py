@@ -18,7 +18,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from chaosctl.applications.execution.more_references import TrialCache
+from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.encoding import encode
 from chaosctl.applications.records.exploration import PlannedTrial

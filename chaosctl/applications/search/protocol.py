@@ -25,8 +25,8 @@ from typing import Any, Literal, Protocol
 
 import msgspec
 
-from chaosctl.applications.execution.more_references import TrialCache
-from chaosctl.applications.execution.warm_up import WarmUpCache
+from chaosctl.applications.execution.follow_up.more_references import TrialCache
+from chaosctl.applications.execution.warm_up.warm_up import WarmUpCache
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.oracle.verdict.causes import Suspect
 from chaosctl.applications.records.warm_up import WarmUp

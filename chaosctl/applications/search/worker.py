@@ -9,7 +9,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.applications.execution.more_references import TrialCache
+from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.search.protocol import Finish, Instance, ReadyForTrials, RunTrial, ScenarioPassed, TrialDone
 from chaosctl.runner.result import Failed

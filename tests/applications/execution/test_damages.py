@@ -15,7 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from chaosctl import api
-from chaosctl.applications.execution.late_work import LateWork
+from chaosctl.applications.execution.follow_up.late_work import LateWork
 from chaosctl.applications.oracle.judge import judge_trial
 from chaosctl.applications.oracle.verdict.write_coverage import WriteCoverage
 from chaosctl.services.servers.system import load_system

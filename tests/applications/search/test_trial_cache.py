@@ -10,7 +10,7 @@ from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.execution.client import MessageKind
-from chaosctl.applications.execution.more_references import TrialCache
+from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.records.warm_up import ProcessName
 from chaosctl.applications.search.local_instance import LocalInstance

@@ -358,7 +358,7 @@ NO_TIMEOUT = AnomalyType(
 
 
 def calls_time_out(analysis: TrialAnalysis) -> TrialAnomaly | None:
-    """No program waits for ever for the answer of a stub (`execution/holds.py`)."""
+    """No program waits for ever for the answer of a stub (`execution/injection/holds.py`)."""
     trial = analysis.trial
     if not trial.hold.hung_s:
         return None
@@ -392,7 +392,7 @@ STUCK_BEFORE = AnomalyType("stuck", "The application {outage}, after an earlier 
 
 
 def application_recovers(analysis: TrialAnalysis) -> TrialAnomaly | None:
-    """After the fault, the application serves new requests (`execution/probes.py` and `late_work.py`)."""
+    """After the fault, the application serves new requests (`execution/follow_up/probes.py` and `late_work.py`)."""
     outage = analysis.trial.outage
     if outage is None:
         return None
@@ -421,7 +421,7 @@ SCENARIO_FAILS = AnomalyType("scenario fails", "The scenario fails: {assertion}"
 
 
 def scenario_passes(analysis: TrialAnalysis) -> TrialAnomaly | None:
-    """The assertions of the user's scenario hold (`execution/scenario_check.py`)."""
+    """The assertions of the user's scenario hold (`execution/follow_up/scenario_check.py`)."""
     output = analysis.trial.scenario.failure_output
     if output is None:
         return None

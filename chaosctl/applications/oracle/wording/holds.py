@@ -1,7 +1,7 @@
 """What does a report say about a message that was held back, and about a hold that was too short to test anything?
 
 A trial with `until` holds a message until a timer of the application fires, such as a timeout or the expiry of a lock.
-The hold has then *outlasted* that timer. `execution/holds.py` does the waiting.
+The hold has then *outlasted* that timer. `execution/injection/holds.py` does the waiting.
 """
 
 from chaosctl.applications.records.trials import Trial

@@ -1,0 +1,150 @@
+"""Adds reference runs after a trial, because three of them cannot show all that happens without a fault.
+
+What looks wrong in a trial may have one of four harmless reasons, which we test in this order:
+
+    a new leader    A row names the replica that wrote it. So another replica does the work once (`new_leaders.py`).
+    a slow timer    The warm-up has missed it. So the idle application is watched again (`warm_up/slow_timers.py`).
+    chance          A value varies now and then. So the same requests are sent a few more times (`later_runs.py`).
+    a restart       A program writes whenever it starts. So it is crashed without any request.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.applications.execution.client import MessageKind
+from chaosctl.applications.execution.follow_up.later_runs import LaterRuns
+from chaosctl.applications.execution.follow_up.new_leaders import NewLeaders
+from chaosctl.applications.execution.follow_up.recovery import RecoveryCheck
+from chaosctl.applications.execution.harness import Harness
+from chaosctl.applications.execution.scenario.playback import ScenarioStep
+from chaosctl.applications.execution.warm_up.replicas import Replicas
+from chaosctl.applications.execution.warm_up.slow_timers import SlowTimers
+from chaosctl.applications.experiment.trials import CrashTrial, TrialTable
+from chaosctl.applications.oracle.next_step import NothingWrong, SampleAgain, next_step
+from chaosctl.applications.records.events import RestartObserved, WarmedUp
+from chaosctl.applications.records.trials import ReferenceRun, Trial
+from chaosctl.applications.records.warm_up import ProcessName
+from chaosctl.experiment.values import Range
+from chaosctl.faults.schedule import Schedule
+
+
+class TrialCache(msgspec.Struct, frozen=True):
+    """What an instance has learned after its trials, and shares with the other instances of a search.
+
+    These facts cost restarts or a long watch, and they hold everywhere because they follow from the application's code.
+    Unlike a `WarmUpCache`, they also go to the instance that repeats suspects. Each field says why it cannot make that
+    instance confirm a false finding.
+    """
+
+    process_names: frozenset[ProcessName] = frozenset()
+    """Where requests write a word that every restart changes, such as a process ID.
+
+    These names only excuse a difference, so they cannot confirm a finding.
+    """
+    no_ticks: frozenset[MessageKind] = frozenset()
+    """The commits that did not come again while the idle application was watched, so no timer seems to send them.
+
+    A watch on another instance would have no better chance to see a timer. If the watch has missed a timer, that timer
+    could confirm a finding only by firing during the repeated trial too.
+
+    We do not share the opposite result, that a timer does send a commit. The watch follows a fault, which may have left
+    a job that fails again and again. That job would look like a timer, and excuse the same harm on all instances.
+    Sharing would also save little, because a watch ends as soon as the commit comes.
+    """
+
+    def plus(self, other: "TrialCache") -> "TrialCache":
+        return TrialCache(self.process_names | other.process_names, self.no_ticks | other.no_ticks)
+
+
+@dataclass
+class MoreReferences:
+    """Adds the reference runs for all trials of one instance."""
+
+    harness: Harness
+    timers: SlowTimers
+    replicas: Replicas
+    health: RecoveryCheck
+    schedule: Schedule
+
+    def __post_init__(self) -> None:
+        self.new_leaders = NewLeaders(self.harness, self.replicas, self.health)
+        self._later_runs = LaterRuns(self.harness, self.health, self.new_leaders)
+
+    def cache(self) -> TrialCache:
+        return TrialCache(frozenset(self.harness.reference.process_names()), frozenset(self.timers.no_ticks))
+
+    def adopt(self, cache: TrialCache) -> None:
+        """Take what other instances have learned."""
+        self.timers.no_ticks |= cache.no_ticks
+        self.harness.record_process_names(cache.process_names)
+
+    async def add_after(
+        self, trial: Trial, steps: Sequence[ScenarioStep], advice: SampleAgain | NothingWrong
+    ) -> ReferenceRun | None:
+        """Test the harmless reasons that fit the oracle's `advice`. Return a run that shows lasting harm, if any.
+
+        Each test adds what it learns to `harness.reference`. The same trial may look right against that larger
+        reference, so we ask the oracle again before the next test.
+        """
+        reference = self.harness.reference
+        has_comparable_data = not (trial.not_injected_reason or trial.outage or trial.in_doubt)
+
+        may_name_new_leader = has_comparable_data and _has_other_data(advice)
+        if may_name_new_leader or trial.waiting.lacks_reference_for_leader:
+            await self.new_leaders.add_runs(steps)
+            advice = next_step(trial, reference)
+
+        if isinstance(advice, SampleAgain) and not self.health.is_broken:
+            await self._observe_timers(advice.tables)
+            advice = next_step(trial, reference)
+
+        if not has_comparable_data or self.health.is_broken:
+            return None
+        # This also follows a trial that looks right, because its fault may have harmed later requests.
+        later_run = await self._later_runs.repeat_requests(trial, steps, advice)
+
+        fault = trial.fault
+        if self._is_first_crash(fault):
+            advice = next_step(replace(trial, later_run=later_run), reference)
+            if _has_other_data(advice):
+                await self._observe_restart(fault)
+        return later_run
+
+    async def _observe_timers(self, wrong_tables: Sequence[str]) -> None:
+        """Test whether a slow timer writes to these tables, and record the warm-up again with the result."""
+        if ticks := self.timers.untested_ticks(wrong_tables):
+            await self.health.renew_programs()
+            await self.timers.test_ticks(ticks)
+            self.harness.application.journal.event(WarmedUp, warm_up=self.harness.reference.warm_up)
+
+    def _is_first_crash(self, fault: TrialTable) -> bool:
+        """Return whether a fault crashes a program whose restart has not been observed yet."""
+        reference = self.harness.reference
+        target = fault.failed_service
+        is_program = reference.warm_up.role_of(target) in ("api", "worker")
+        return fault.is_crash and is_program and target not in reference.restarts
+
+    async def _observe_restart(self, crash: TrialTable) -> None:
+        """Learn what a program writes whenever it starts."""
+        harness, client = self.harness, self.harness.client
+        program = crash.failed_service
+        await client.wait_for_quiet()
+        await harness.watcher.begin(set())
+        length = crash.restart_after if isinstance(crash, CrashTrial) else Range(0, 0)
+        idle = await self.replicas.fault_to_inject(
+            CrashTrial(request=crash.request, target=program, restart_after=length)
+        )
+        self.schedule.add(idle.model_copy(update={"name": f"crash of {program}, idle"}))
+        await client.clock.wait_while(self.schedule.is_busy)
+        await client.wait_for_restarts()
+        await client.clock.sleep(harness.work_pause_ns)
+        changes = harness.redactor.redact(await harness.watcher.read())
+        harness.reference.restarts[program] = changes
+        client.journal.event(RestartObserved, service=program, changes=changes)
+
+
+def _has_other_data(advice: SampleAgain | NothingWrong) -> bool:
+    return isinstance(advice, SampleAgain) and advice.differs_in in ("rows", "traits")
