@@ -40,21 +40,20 @@ class Node:
 
     def handle(self, src, body):
         reply = {"type": body["type"] + "_ok", "in_reply_to": body.get("msg_id")}
-        match body["type"]:
-            case "init":
-                self.name, (hub, *others) = body["node_id"], body["node_ids"]
-                self.due = {node: {} for node in (others if self.name == hub else [hub])}
-            case "broadcast":
-                self.keep([body["message"]], src)
-            case "read":
-                reply["messages"] = list(self.seen)
-            case "batch":
-                self.keep(body["messages"], src)
-                reply["messages"] = body["messages"]
-            case "batch_ok":
-                for message in body["messages"]:
-                    self.due[src].pop(message, None)
-                return
+        if body["type"] == "init":
+            self.name, (hub, *others) = body["node_id"], body["node_ids"]
+            self.due = {node: {} for node in (others if self.name == hub else [hub])}
+        elif body["type"] == "broadcast":
+            self.keep([body["message"]], src)
+        elif body["type"] == "read":
+            reply["messages"] = list(self.seen)
+        elif body["type"] == "batch":
+            self.keep(body["messages"], src)
+            reply["messages"] = body["messages"]
+        elif body["type"] == "batch_ok":
+            for message in body["messages"]:
+                self.due[src].pop(message, None)
+            return
         self.send(src, reply)
 
 

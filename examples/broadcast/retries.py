@@ -42,21 +42,20 @@ class Node:
 
     def handle(self, src, body):
         reply = {"type": body["type"] + "_ok", "in_reply_to": body.get("msg_id")}
-        match body["type"]:
-            case "init":
-                self.name = body["node_id"]
-            case "topology":
-                self.neighbours = body["topology"][self.name]
-            case "broadcast":
-                self.keep([body["message"]])
-            case "read":
-                reply["messages"] = sorted(self.seen)
-            case "gossip":
-                self.keep(body["messages"])
-                reply = {"type": "gossip_ok", "messages": body["messages"]}
-            case "gossip_ok":
-                self.theirs.setdefault(src, set()).update(body["messages"])
-                return
+        if body["type"] == "init":
+            self.name = body["node_id"]
+        elif body["type"] == "topology":
+            self.neighbours = body["topology"][self.name]
+        elif body["type"] == "broadcast":
+            self.keep([body["message"]])
+        elif body["type"] == "read":
+            reply["messages"] = sorted(self.seen)
+        elif body["type"] == "gossip":
+            self.keep(body["messages"])
+            reply = {"type": "gossip_ok", "messages": body["messages"]}
+        elif body["type"] == "gossip_ok":
+            self.theirs.setdefault(src, set()).update(body["messages"])
+            return
         self.send(src, reply)
 
 

@@ -37,8 +37,7 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
-match sys.argv[1:]:
-    case ["api", port]:
-        HTTPServer(("127.0.0.1", int(port)), Api).serve_forever()
-    case ["worker"]:
-        app.worker_main(["worker", "--concurrency=4", "--without-mingle", "--without-gossip"])
+if sys.argv[1] == "api":
+    HTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+elif sys.argv[1] == "worker":
+    app.worker_main(["worker", "--concurrency=4", "--without-mingle", "--without-gossip"])

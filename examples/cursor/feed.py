@@ -61,15 +61,14 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
-match sys.argv[1:]:
-    case ["migrate"]:
-        migrate()
-    case ["api", port]:
-        ThreadingHTTPServer(("127.0.0.1", int(port)), Api).serve_forever()
-    case ["reader"]:
-        while True:
-            time.sleep(0.3)
-            try:
-                read()
-            except psycopg.OperationalError as error:
-                print(error, flush=True)
+if sys.argv[1] == "migrate":
+    migrate()
+elif sys.argv[1] == "api":
+    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+elif sys.argv[1] == "reader":
+    while True:
+        time.sleep(0.3)
+        try:
+            read()
+        except psycopg.OperationalError as error:
+            print(error, flush=True)

@@ -35,19 +35,18 @@ class Node:
 
     def handle(self, src, body):
         reply = {"type": body["type"] + "_ok", "in_reply_to": body.get("msg_id")}
-        match body["type"]:
-            case "init":
-                self.name = body["node_id"]
-                self.others = [node for node in body["node_ids"] if node != self.name]
-            case "add":
-                self.slots[self.name] = self.slots.get(self.name, 0) + body["delta"]
-                self.save()  # Before the answer, and before another node hears of it.
-            case "read":
-                reply["value"] = sum(self.slots.values())
-            case "merge":
-                for node, value in body["slots"].items():
-                    self.slots[node] = max(value, self.slots.get(node, 0))
-                return
+        if body["type"] == "init":
+            self.name = body["node_id"]
+            self.others = [node for node in body["node_ids"] if node != self.name]
+        elif body["type"] == "add":
+            self.slots[self.name] = self.slots.get(self.name, 0) + body["delta"]
+            self.save()  # Before the answer, and before another node hears of it.
+        elif body["type"] == "read":
+            reply["value"] = sum(self.slots.values())
+        elif body["type"] == "merge":
+            for node, value in body["slots"].items():
+                self.slots[node] = max(value, self.slots.get(node, 0))
+            return
         self.send(src, reply)
 
 

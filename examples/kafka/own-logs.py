@@ -8,17 +8,16 @@ name, logs, committed = "", {}, {}
 
 
 def answer(body):
-    match body["type"]:
-        case "send":
-            log = logs.setdefault(body["key"], [])
-            log.append(body["msg"])
-            return {"offset": len(log) - 1}
-        case "poll":
-            return {"msgs": {key: list(enumerate(logs.get(key, [])))[at:] for key, at in body["offsets"].items()}}
-        case "commit_offsets":
-            committed.update(body["offsets"])
-        case "list_committed_offsets":
-            return {"offsets": {key: committed[key] for key in body["keys"] if key in committed}}
+    if body["type"] == "send":
+        log = logs.setdefault(body["key"], [])
+        log.append(body["msg"])
+        return {"offset": len(log) - 1}
+    if body["type"] == "poll":
+        return {"msgs": {key: list(enumerate(logs.get(key, [])))[at:] for key, at in body["offsets"].items()}}
+    if body["type"] == "commit_offsets":
+        committed.update(body["offsets"])
+    elif body["type"] == "list_committed_offsets":
+        return {"offsets": {key: committed[key] for key in body["keys"] if key in committed}}
     return {}
 
 

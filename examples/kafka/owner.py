@@ -16,18 +16,17 @@ def send(dest, body):
 
 
 def answer(body):
-    match body["type"]:
-        case "send":
-            log = logs.setdefault(body["key"], [])
-            log.append(body["msg"])
-            return {"offset": len(log) - 1}
-        case "poll":
-            found = {key: list(enumerate(logs.get(key, [])))[at : at + 50] for key, at in body["offsets"].items()}
-            return {"msgs": found}
-        case "commit_offsets":
-            committed.update(body["offsets"])
-        case "list_committed_offsets":
-            return {"offsets": {key: committed[key] for key in body["keys"] if key in committed}}
+    if body["type"] == "send":
+        log = logs.setdefault(body["key"], [])
+        log.append(body["msg"])
+        return {"offset": len(log) - 1}
+    if body["type"] == "poll":
+        found = {key: list(enumerate(logs.get(key, [])))[at : at + 50] for key, at in body["offsets"].items()}
+        return {"msgs": found}
+    if body["type"] == "commit_offsets":
+        committed.update(body["offsets"])
+    elif body["type"] == "list_committed_offsets":
+        return {"offsets": {key: committed[key] for key in body["keys"] if key in committed}}
     return {}
 
 

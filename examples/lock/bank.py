@@ -58,8 +58,7 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
-match sys.argv[1:]:
-    case ["migrate"]:
-        migrate()
-    case ["api", port]:
-        ThreadingHTTPServer(("127.0.0.1", int(port)), Api).serve_forever()
+if sys.argv[1] == "migrate":
+    migrate()
+elif sys.argv[1] == "api":
+    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()

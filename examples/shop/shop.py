@@ -101,12 +101,11 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
-match sys.argv[1:]:
-    case ["migrate"]:
-        migrate()
-    case ["api", port]:
-        ThreadingHTTPServer((os.environ.get("HOST", "127.0.0.1"), int(port)), Api).serve_forever()
-    case ["relay"]:
-        repeat(relay)
-    case ["worker"]:
-        repeat(work)
+if sys.argv[1] == "migrate":
+    migrate()
+elif sys.argv[1] == "api":
+    ThreadingHTTPServer((os.environ.get("HOST", "127.0.0.1"), int(sys.argv[2])), Api).serve_forever()
+elif sys.argv[1] == "relay":
+    repeat(relay)
+elif sys.argv[1] == "worker":
+    repeat(work)

@@ -100,17 +100,16 @@ def take_part(phase, order, customer, amount):
             upsert = "VALUES (%s, %s, %s) ON CONFLICT (order_id) DO UPDATE SET state = excluded.state"
             db.execute(f"INSERT INTO {ROLE}_branches {upsert}", [order, customer, new_state])
 
-        match phase, state:
-            case "try", None:
-                move("tried", available=-amount, frozen=amount)
-            case "try", "cancelled":
-                return 409
-            case "confirm", _ if state == "tried" or BUG == "double-confirm":
-                move("confirmed", frozen=-amount)
-            case "cancel", _ if state == "tried" or (state is None and BUG == "empty-rollback"):
-                move("cancelled", available=amount, frozen=-amount)
-            case "cancel", None if BUG != "hanging-try":
-                move("cancelled")
+        if phase == "try" and state is None:
+            move("tried", available=-amount, frozen=amount)
+        elif phase == "try" and state == "cancelled":
+            return 409
+        elif phase == "confirm" and (state == "tried" or BUG == "double-confirm"):
+            move("confirmed", frozen=-amount)
+        elif phase == "cancel" and (state == "tried" or (state is None and BUG == "empty-rollback")):
+            move("cancelled", available=amount, frozen=-amount)
+        elif phase == "cancel" and state is None and BUG != "hanging-try":
+            move("cancelled")
     return 200
 
 

@@ -21,17 +21,16 @@ for line in sys.stdin:
     message = json.loads(line)
     src, body = message["src"], message["body"]
     reply = {"type": body["type"] + "_ok", "in_reply_to": body.get("msg_id")}
-    match body["type"]:
-        case "init":
-            name = body["node_id"]
-            others = [node for node in body["node_ids"] if node != name]
-        case "txn":
-            reply["txn"] = []
-            for f, key, value in body["txn"]:
-                if f == "w":
-                    write(key, value)
-                reply["txn"].append([f, key, registers.get(key)])
-        case "write":
-            registers[body["key"]] = body["value"]
-            continue
+    if body["type"] == "init":
+        name = body["node_id"]
+        others = [node for node in body["node_ids"] if node != name]
+    elif body["type"] == "txn":
+        reply["txn"] = []
+        for f, key, value in body["txn"]:
+            if f == "w":
+                write(key, value)
+            reply["txn"].append([f, key, registers.get(key)])
+    elif body["type"] == "write":
+        registers[body["key"]] = body["value"]
+        continue
     send(src, reply)

@@ -36,18 +36,17 @@ for line in sys.stdin:
     message = json.loads(line)
     src, body = message["src"], message["body"]
     reply = {"type": body["type"] + "_ok", "in_reply_to": body.get("msg_id")}
-    match body["type"]:
-        case "init":
-            name = body["node_id"]
-            others = [node for node in body["node_ids"] if node != name]
-        case "txn":
-            clock += 1
-            reply["txn"], writes = execute(body["txn"])
-            commit([clock, name], writes)
-            for node in others:
-                send(node, {"type": "commit", "time": [clock, name], "writes": writes})
-        case "commit":
-            clock = max(clock, body["time"][0])
-            commit(body["time"], body["writes"])
-            continue
+    if body["type"] == "init":
+        name = body["node_id"]
+        others = [node for node in body["node_ids"] if node != name]
+    elif body["type"] == "txn":
+        clock += 1
+        reply["txn"], writes = execute(body["txn"])
+        commit([clock, name], writes)
+        for node in others:
+            send(node, {"type": "commit", "time": [clock, name], "writes": writes})
+    elif body["type"] == "commit":
+        clock = max(clock, body["time"][0])
+        commit(body["time"], body["writes"])
+        continue
     send(src, reply)
