@@ -7,6 +7,7 @@ import os
 import sys
 import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from socketserver import TCPServer
 
 import redis
 from celery import Celery
@@ -37,7 +38,11 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(HTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if sys.argv[1] == "api":
-    HTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
 elif sys.argv[1] == "worker":
     app.worker_main(["worker", "--concurrency=4", "--without-mingle", "--without-gossip"])

@@ -14,6 +14,7 @@ import time
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import TCPServer
 
 TIMEOUT_S = 1.0
 HEARTBEAT_S = 0.1
@@ -128,6 +129,10 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("--listen", required=True, help="HOST:PORT of this node")
 parser.add_argument("--peers", required=True, help="the addresses of the other nodes, separated by commas")
@@ -137,4 +142,4 @@ node = Node(parser.parse_args())
 for peer in node.peers:
     threading.Thread(target=node.talk_to, args=[peer], daemon=True).start()
 host, port = node.options.listen.split(":")
-ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+Server((host, int(port)), Handler).serve_forever()

@@ -17,6 +17,7 @@ import time
 import uuid
 from http.client import HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 from urllib.parse import parse_qsl, urlencode
 from urllib.request import urlopen
 
@@ -132,9 +133,13 @@ class Api(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if ROLE == "migrate":
     migrate()
 else:
     if ROLE == "broker":
         threading.Thread(target=deliver_and_check_back, daemon=True).start()
-    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()

@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import TCPServer
 
 TIMEOUT = 0.5  # Seconds that a node waits for another one.
 PAUSE = 1.0  # Seconds that it does not ask a node again that did not answer.
@@ -141,6 +142,10 @@ class Handler(BaseHTTPRequestHandler):
     def log_message(self, *_): ...
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--listen", required=True)
@@ -151,7 +156,7 @@ if __name__ == "__main__":
     peers = [Peer(address) for address in options.peers.split(",")]
     host, port = options.listen.split(":")
     ThreadingHTTPServer.request_queue_size = 128
-    server = ThreadingHTTPServer((host, int(port)), Handler)
+    server = Server((host, int(port)), Handler)
     needed = (len(peers) + 1) // 2 + 1 if options.majority else 1
     server.store = Store(Copy(options.data / "log.jsonl"), peers, needed)
     server.serve_forever()

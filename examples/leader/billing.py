@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 
 import psycopg
 import redis
@@ -106,9 +107,13 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if sys.argv[1] == "migrate":
     migrate()
 elif sys.argv[1] == "api":
-    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
 elif sys.argv[1] == "scheduler":
     Scheduler().run()

@@ -8,6 +8,7 @@ import threading
 import time
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 
 host, port = sys.argv[1].split(":")
 
@@ -36,6 +37,7 @@ class Api(BaseHTTPRequestHandler):
 
 
 class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
     daemon_threads = False  # Closing the server waits for its requests.
     request_queue_size = 128
     timeout = 0.05

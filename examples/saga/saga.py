@@ -12,6 +12,7 @@ import time
 import uuid
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 from threading import Thread
 from urllib.request import urlopen
 
@@ -139,10 +140,14 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if sys.argv[1] == "migrate":
     with connect() as db:
         db.execute(SCHEMA)
 else:
     if sys.argv[1] == "trips":
         Thread(target=recover, daemon=True).start()
-    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()

@@ -14,6 +14,7 @@ import sys
 import time
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 
 import psycopg
 import redis
@@ -101,10 +102,14 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if sys.argv[1] == "migrate":
     migrate()
 elif sys.argv[1] == "api":
-    ThreadingHTTPServer((os.environ.get("HOST", "127.0.0.1"), int(sys.argv[2])), Api).serve_forever()
+    Server((os.environ.get("HOST", "127.0.0.1"), int(sys.argv[2])), Api).serve_forever()
 elif sys.argv[1] == "relay":
     repeat(relay)
 elif sys.argv[1] == "worker":

@@ -10,6 +10,7 @@ import os
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from socketserver import TCPServer
 
 address, folder, *options = sys.argv[1:]
 os.chdir(folder)
@@ -58,6 +59,10 @@ class Handler(BaseHTTPRequestHandler):
         self.do_GET()
 
 
+class Server(HTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 host, port = address.split(":")
 HTTPServer.request_queue_size = 64
-HTTPServer((host, int(port)), Handler).serve_forever()
+Server((host, int(port)), Handler).serve_forever()

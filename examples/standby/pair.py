@@ -19,6 +19,8 @@ import sqlite3
 import sys
 import threading
 import time
+from http.server import HTTPServer
+from socketserver import TCPServer
 from types import SimpleNamespace
 from urllib.request import Request, urlopen
 
@@ -122,4 +124,5 @@ def watch():
 logging.getLogger("werkzeug").setLevel(logging.WARNING)
 threading.Thread(target=watch, daemon=True).start()
 host, port = os.environ["LISTEN"].rsplit(":", 1)
+HTTPServer.server_bind = TCPServer.server_bind  # Skips Flask's reverse DNS lookup, which takes 35 s on some Macs.
 app.run(host, int(port))

@@ -16,6 +16,7 @@ import threading
 import time
 import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 from urllib.parse import parse_qsl, urlencode
 from urllib.request import urlopen
 
@@ -131,9 +132,13 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if ROLE == "migrate":
     migrate()
 else:
     if ROLE == "orders":
         threading.Thread(target=recover, daemon=True).start()
-    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()

@@ -12,6 +12,7 @@ import os
 import sys
 import traceback
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 
 import psycopg
 
@@ -56,7 +57,11 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 with connect() as db:
     db.execute("CREATE TABLE IF NOT EXISTS shows (name text PRIMARY KEY, free_seats int)")
     db.execute("CREATE TABLE IF NOT EXISTS tickets (show text, buyer text, PRIMARY KEY (show, buyer))")
-ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Api).serve_forever()
+Server(("127.0.0.1", int(sys.argv[1])), Api).serve_forever()

@@ -16,6 +16,7 @@ import time
 import uuid
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 
 import psycopg
 import pymysql
@@ -102,10 +103,14 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(ThreadingHTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if sys.argv[1] == "migrate":
     migrate()
 elif sys.argv[1] == "api":
-    ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
 elif sys.argv[1] == "recovery":
     prepared = set()
     while True:

@@ -4,6 +4,7 @@ import os
 import sys
 from functools import partialmethod
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from socketserver import TCPServer
 
 import redis
 from celery import Celery
@@ -34,7 +35,11 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class Server(HTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 if sys.argv[1] == "api":
-    HTTPServer(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
+    Server(("127.0.0.1", int(sys.argv[2])), Api).serve_forever()
 elif sys.argv[1] == "worker":
     app.worker_main(["worker", "--concurrency=2"])

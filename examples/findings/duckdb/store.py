@@ -5,6 +5,7 @@ import signal
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from socketserver import TCPServer
 
 import duckdb
 
@@ -36,8 +37,12 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
+class Server(HTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 HTTPServer.request_queue_size = 64
-server = HTTPServer(("127.0.0.1", int(port)), Handler)
+server = Server(("127.0.0.1", int(port)), Handler)
 signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
 server.serve_forever(poll_interval=0.05)
 database.close()

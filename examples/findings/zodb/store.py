@@ -2,6 +2,7 @@
 
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from socketserver import TCPServer
 
 import ZODB
 
@@ -30,5 +31,9 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
+class Server(HTTPServer):
+    server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which takes 35 s on some Macs.
+
+
 HTTPServer.request_queue_size = 64
-HTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
+Server(("127.0.0.1", int(port)), Handler).serve_forever()
