@@ -10,7 +10,8 @@ The search works on a *model* of the nodes, which leaves out message IDs, true t
     machine.py            one node, which moves only when it gets an input (inputs.py)
     order.py              which message may arrive next, if links keep their order
     model.py              each node as a state machine, which is learned by running it (model_machine.py)
-    fingerprint.py        tells the states of a node apart, whatever objects it holds (type_rules.py)
+    fingerprint.py        tells the states of a node apart, whatever objects it holds (type_rules.py, loop_turns.py)
+    self_test.py          tests that fingerprints can do so on this Python
     audit.py              tests that the model has missed no state (also left_out_ids.py and shared_variables.py)
 
 It tries every run of that model:
@@ -49,8 +50,10 @@ from chaosctl.search.verify.audit import audit_node
 from chaosctl.search.verify.counterexample import BestCounterexample, JudgedRun, judged_run
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo
 from chaosctl.search.verify.judge import Judge
+from chaosctl.search.verify.loop_turns import counting_turns
 from chaosctl.search.verify.model import StateSpace
 from chaosctl.search.verify.scope import BoundedSystem, Bounds, CannotVerify
+from chaosctl.search.verify.self_test import why_python_is_unfit
 from chaosctl.search.verify.steps import steps_of
 from chaosctl.search.verify.swarm import Swarm
 from chaosctl.search.verify.transitions import Trace
@@ -183,6 +186,7 @@ class Verification:
             if self.swarm:
                 self.swarm.prepare()  # Its simulation has a watchdog of its own, which would end ours.
             with (
+                counting_turns(),
                 GUARD,
                 stop_busy_loops(
                     get_position=lambda: self.scope.input_count, end=self._give_up, is_interrupted=lambda: False
@@ -208,6 +212,9 @@ class Verification:
 
     def _take_turns(self, max_bytes: int, on_progress: Callable[[], None]) -> None:
         """Advance the tasks of this process and the swarm in turn, until the tasks have nothing more to do."""
+        if why := why_python_is_unfit():
+            self._give_up(why)
+            return
         self._add_first_tasks()
         process = psutil.Process()
         rounds = 0

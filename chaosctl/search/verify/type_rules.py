@@ -35,6 +35,7 @@ from chaosctl.node.stepper import Stepper
 from chaosctl.node.store import NodeStore, RoleStore
 from chaosctl.node.tables import Tables
 from chaosctl.node.wire import encode
+from chaosctl.search.verify.loop_turns import turn_counts
 from chaosctl.search.verify.machine import Machine
 from chaosctl.search.verify.scope import CannotVerify
 
@@ -134,12 +135,16 @@ def _frame_parts(owner: object, frame: types.FrameType | None) -> list[object]:
     """List where a coroutine or generator waits, and what it holds.
 
     It holds more than its variables: its stack has the iterators of its loops. The garbage collector lists both.
+    A loop without an iterator is known by the count of its turns.
     """
     if frame is None:
         return []
+    turns = turn_counts(frame)
+    if turns is None:
+        raise InvisibleState(owner)
     variables = frame.f_locals
     held = [part for part in gc.get_referents(owner) if part is not frame and part is not variables]
-    return [frame.f_lasti, " ".join(sorted(variables)), *held]
+    return [frame.f_lasti, " ".join(sorted(variables)), *turns, *held]
 
 
 def _iterator_parts(iterator: Iterator[object]) -> list[object]:

@@ -1,6 +1,9 @@
 """Wherever a node keeps its state, the exhaustive search sees it or says that it cannot."""
 
+import gc
+import platform
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -36,6 +39,9 @@ async def after_three_timers(role):
         await role.sleep(1)
     yield
 
+def each_of(items):
+    yield from items
+
 async def hold(role, lock):
     async with lock:
         await role.sleep(1)
@@ -53,6 +59,10 @@ def loop(first, condition, change):
 THREE_TIMERS = {
     "iterator": "for _ in [1, 1, 1]: await self.sleep(1)",
     "generator": "for _ in (1 for _ in 'aaa'): await self.sleep(1)",
+    "yield-from": "x = each_of((1, 1, 1))\nwhile next(x, 0): await self.sleep(1)",
+    "stored-generator": "x = (1 for _ in b'aaa')\nwhile next(x, 0): await self.sleep(1)",
+    "long-loop": "for _ in 'aaa':\n    await self.sleep(1)" + "\n    str(self.peer)" * 50,
+    "wait-in-a-handler": "for _ in 'aaa':\n    try: 1 / 0\n    except ZeroDivisionError: await self.sleep(1)",
     "zip": "for _ in zip('aaa', dict(a=1, b=1, c=1).values()): await self.sleep(1)",
     "comprehension": "[await self.sleep(1) for _ in 'aaa']",
     "closure": loop("tick = counter()", "tick(0) < 3", "tick(1)"),
@@ -112,6 +122,20 @@ def test_unreadable_object_is_named(variable, place, value, kind):
     assert result["verdict"] == "unknown"
     assert place in result["why"]
     assert kind in result["why"]
+
+
+def test_python_that_hides_the_position_of_a_loop_is_named_and_never_passes(monkeypatch):
+    def without_iterators(owner, get_referents=gc.get_referents):
+        return [part for part in get_referents(owner) if not isinstance(part, Iterator)]
+
+    monkeypatch.setattr("gc.get_referents", without_iterators)
+    monkeypatch.setattr("chaosctl.search.verify.loop_turns.HAS_HIDDEN_POSITIONS", False)
+    write_toy(work("await self.sleep(1)"))
+
+    result = verify("timers = 1")
+
+    assert (result["verdict"], result["finished"]) == ("unknown", [])
+    assert platform.python_version() in result["why"]
 
 
 def test_audit_notices_state_in_a_library(monkeypatch):

@@ -19,6 +19,7 @@ from chaosctl.search.schedules import FaultDurations, faults_at, reached_sites, 
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.exhaustive import ExhaustiveSearch, Memo
 from chaosctl.search.verify.judge import Reads
+from chaosctl.search.verify.loop_turns import counting_turns
 from chaosctl.search.verify.scope import Bounds
 from chaosctl.search.verify.states import way_back
 from tests.search.verify.conftest import verify, write_toy
@@ -138,7 +139,9 @@ def missing_runs(experiment, names, without_fault):
         # A second request may lead to a second, equal message, which the model counts as a duplicate too.
         duplicates = 2 if "duplicate" in fault.action else 0
         bounds = without_fault._replace(crashes=len(crashed), duplicates=duplicates)
-        if not _SearchForRun(memo, len(verification.scope.requests), bounds).finds(run, crashed):
+        with counting_turns():
+            is_found = _SearchForRun(memo, len(verification.scope.requests), bounds).finds(run, crashed)
+        if not is_found:
             missing.append(f"{fault}: {run}")
     verification.model.close()
     return missing
