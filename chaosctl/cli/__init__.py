@@ -3,6 +3,7 @@
 Each command has its own module, which `app.py` imports only when the command is called.
 """
 
+import errno
 import io
 import os
 import select
@@ -12,11 +13,14 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
+from chaosctl.support.encodings import use_fallbacks
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ChaosctlError, ExitCode
 
 STDOUT_FD = 1
 STDERR_FD = 2
+
+CLOSED_PIPE_ERRORS = (errno.EPIPE, errno.EINVAL) if sys.platform == "win32" else (errno.EPIPE,)
 
 
 def main() -> None:
@@ -73,7 +77,7 @@ class _Stdout(io.FileIO):
             devnull = os.open(os.devnull, os.O_WRONLY)
             os.dup2(devnull, self.fileno())
             os.close(devnull)
-            if isinstance(error, BrokenPipeError):
+            if error.errno in CLOSED_PIPE_ERRORS:
                 return len(data)
             error.filename = "Standard output"
             raise
@@ -86,10 +90,15 @@ def _prepare_output() -> None:
     if sys.stderr is None:
         sys.stderr = open(STDERR_FD, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
 
-    if sys.stdout is None or sys.stdout is sys.__stdout__:  # Otherwise a caller, such as a test, has replaced it.
+    is_replaced = sys.stdout is not sys.__stdout__  # By a caller, such as a test.
+    # A console of Windows reads bytes in its code page. Only Python's own stream can give it Unicode.
+    is_windows_console = sys.platform == "win32" and os.isatty(STDOUT_FD)
+    if sys.stdout is None or not (is_replaced or is_windows_console):
         encoding = sys.stdout.encoding if sys.stdout else "utf-8"
         buffer = io.BufferedWriter(_Stdout(STDOUT_FD, "w", closefd=False))
-        sys.stdout = io.TextIOWrapper(buffer, encoding, errors="backslashreplace", line_buffering=os.isatty(STDOUT_FD))
+        sys.stdout = io.TextIOWrapper(buffer, encoding, line_buffering=os.isatty(STDOUT_FD))
+    use_fallbacks(sys.stdout)
+    use_fallbacks(sys.stderr)
 
 
 def _fill_standard_descriptors() -> None:

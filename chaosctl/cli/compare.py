@@ -28,6 +28,7 @@ from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides,
 from chaosctl.cli.output import (
     file_for_github,
     in_github,
+    print_data,
     print_json,
     print_notice,
     report_to_github,
@@ -323,7 +324,7 @@ def _print(
     elif as_csv:
         _print_csv(comparison, document)
     elif as_markdown:
-        typer.echo(_render_markdown(document, details=details))
+        print_data(_render_markdown(document, details=details) + "\n")
     else:
         width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
         typer.echo(_render(document, stdout_symbols(), width, details=details))
@@ -340,7 +341,7 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
     runs: list[tidy_csv.MeasuredRun] = []
     for column in comparison.columns:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
-    typer.echo(tidy_csv.render(runs), nl=False)
+    print_data(tidy_csv.render(runs))
     headline = compare_text.headline(document, stdout_symbols())
     answer = document["answer"] if "range" in document else compare_answer.shared_timers(document)
     for line in (headline, *answer, *compare_text.column_notes(document)):

@@ -22,6 +22,7 @@ from chaosctl.cli.options import (
     parse_seconds,
 )
 from chaosctl.cli.output import (
+    print_data,
     print_document,
     print_notice,
     save_search,
@@ -97,7 +98,7 @@ def sweep(
             break
 
     if as_csv:
-        typer.echo(tidy_csv.render(csv_runs), nl=False)
+        print_data(tidy_csv.render(csv_runs))
     raise typer.Exit(ExitCode.worst(codes))
 
 

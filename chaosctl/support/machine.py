@@ -54,5 +54,5 @@ def measure_fsync_s(folder: Path) -> float:
 def _words(*file_names: str) -> list[str]:
     """Return the words in these files of the cgroup, or none if one cannot be read."""
     with suppress(OSError):
-        return [word for name in file_names for word in (CGROUP / name).read_text().split()]
+        return [word for name in file_names for word in (CGROUP / name).read_text(encoding="utf-8").split()]
     return []

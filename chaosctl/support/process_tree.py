@@ -185,7 +185,7 @@ def _read_thread_files(pid: int, file: str) -> Iterator[str]:
     with suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):
             with suppress(OSError):
-                yield Path(f"/proc/{pid}/task/{thread}/{file}").read_text(errors="replace")
+                yield Path(f"/proc/{pid}/task/{thread}/{file}").read_text(errors="replace", encoding="utf-8")
 
 
 def _send_signal(pid: int, signal_number: int) -> None:

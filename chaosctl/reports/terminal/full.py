@@ -6,7 +6,6 @@ not served, and any problems. Other modules choose the words, and this one only 
 
 import sys
 from collections.abc import Sequence
-from io import TextIOWrapper
 from textwrap import wrap
 
 from rich.console import Console, Group, RenderableType
@@ -43,6 +42,7 @@ from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
+from chaosctl.support.encodings import use_fallbacks
 from chaosctl.support.text import plural, printable
 
 TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
@@ -54,9 +54,8 @@ MIN_METRIC_NAME_WIDTH = 12
 
 
 def standard_console() -> Console:
-    """Return a console on stdout that escapes the characters which its encoding lacks."""
-    if isinstance(sys.stdout, TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")
+    """Return a console on stdout that replaces the characters which its encoding lacks."""
+    use_fallbacks(sys.stdout)
     return Console(highlight=False, emoji=False)
 
 

@@ -282,7 +282,7 @@ class Program(System):
 
     def _sqlite_files(self, since_s: float, among: list[str]) -> list[str]:
         if container := self.node.container:
-            source = Path(sqlite_files.__file__).read_text()
+            source = Path(sqlite_files.__file__).read_text(encoding="utf-8")
             places = among or [sqlite_files.CONTAINER_ROOT]
             return container.run_python_beside(source, str(since_s), *places, timeout_s=MAX_QUERY_S).splitlines()
         return sqlite_files.written_since(since_s, among or self._places())

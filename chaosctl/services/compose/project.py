@@ -290,6 +290,6 @@ def read_small_file(file: Path) -> str:
     """Return the text of a file, or "" if it is large or cannot be read."""
     try:
         is_small = file.is_file() and file.stat().st_size <= MAX_QUOTED_FILE_BYTES
-        return file.read_text(errors="replace") if is_small else ""
+        return file.read_text(errors="replace", encoding="utf-8") if is_small else ""
     except OSError:
         return ""

@@ -104,11 +104,12 @@ class IsolatedProject:
         socket_name = Path(self.anchor_socket(node)).name
         networks = settings.get("networks") or ["default"]
         kept = {key: settings[key] for key in NETWORK_KEYS if settings.get(key)}
+        source = Path(anchor.__file__).read_text(encoding="utf-8")
         return kept | {
             "image": image,
             "container_name": self.anchor_name(node),
             "labels": self.labels,
-            "entrypoint": ["python3", "-I", "-S", "-c", Path(anchor.__file__).read_text(), f"/sockets/{socket_name}"],
+            "entrypoint": ["python3", "-I", "-S", "-c", source, f"/sockets/{socket_name}"],
             "user": "0",
             "cap_add": ["NET_ADMIN", "NET_RAW"],
             "security_opt": ["label=disable"],  # SELinux would keep it from the folder of the sockets.

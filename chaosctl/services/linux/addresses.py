@@ -32,7 +32,7 @@ def split_address(address: str) -> Address:
 def ephemeral_ports() -> range:
     """Return the ports that the system gives to outgoing connections, which could take that of a crashed node."""
     with suppress(OSError):
-        first, last = map(int, Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split())
+        first, last = map(int, Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="utf-8").split())
         return range(first, last + 1)
     return range(32_768, 65_536)  # This covers the defaults of macOS and Linux.
 

@@ -108,7 +108,7 @@ def _create_node_network(ip_address: str, switch_device: str, switch_namespace_f
     devices.add_route(control_socket, NODE_DEVICE, GROUP_ADDRESSES)
     for setting, value in NODE_SYSCTLS.items():
         with suppress(OSError):  # An older Linux, or a container that may not write there.
-            Path("/proc/sys/net/ipv4", setting).write_text(value)
+            Path("/proc/sys/net/ipv4", setting).write_text(value, encoding="utf-8")
 
     # Go back, and set up the switch's end.
     call_libc("setns", switch_namespace_fd, CLONE_NEWNET)
@@ -135,11 +135,12 @@ def _enter_new_user_namespace() -> None:
     own_ids = {"uid_map": os.geteuid(), "gid_map": os.getegid()}
     with _mapping_all_accounts():
         call_libc("unshare", CLONE_NEWUSER)
-    if not Path("/proc/self/gid_map").read_text():
-        Path("/proc/self/setgroups").write_text("deny")  # Linux requires this before an ordinary user maps a group.
+    if not Path("/proc/self/gid_map").read_text(encoding="utf-8"):
+        # Linux requires this before an ordinary user maps a group.
+        Path("/proc/self/setgroups").write_text("deny", encoding="utf-8")
     for name, own_id in own_ids.items():
-        if not (file := Path("/proc/self", name)).read_text():
-            file.write_text(f"{own_id} {own_id} 1")
+        if not (file := Path("/proc/self", name)).read_text(encoding="utf-8"):
+            file.write_text(f"{own_id} {own_id} 1", encoding="utf-8")
 
 
 @contextmanager
@@ -155,9 +156,9 @@ def _mapping_all_accounts() -> Iterator[None]:
             os.close(write_fd)
             os.read(read_fd, 1)  # Returns when the block has ended.
             for name in ("uid_map", "gid_map"):
-                ranges = map(str.split, Path("/proc/self", name).read_text().splitlines())
+                ranges = map(str.split, Path("/proc/self", name).read_text(encoding="utf-8").splitlines())
                 lines = [f"{first} {first} {count}" for first, _outside, count in ranges]
-                Path(f"/proc/{parent}", name).write_text("\n".join(lines))
+                Path(f"/proc/{parent}", name).write_text("\n".join(lines), encoding="utf-8")
         finally:
             os._exit(0)
     try:
@@ -215,7 +216,8 @@ def _explain_refusal(error: OSError) -> str:
     settings = []
     for sysctl in RESTRICTING_SYSCTLS:
         with suppress(OSError):  # Not every kernel has every setting.
-            if Path("/proc/sys", *sysctl.name.split(".")).read_text().strip() == sysctl.forbidding_value:
+            value = Path("/proc/sys", *sysctl.name.split(".")).read_text(encoding="utf-8")
+            if value.strip() == sysctl.forbidding_value:
                 settings.append(f"{sysctl.name}={sysctl.permitting_value}")
     if settings:
         return f"this machine does not permit network namespaces. Run: sudo sysctl -w {' '.join(settings)}"

@@ -50,7 +50,7 @@ FUTEX_WAIT_BITSET = 9
 def set_wall_clock(data_folder: Path, offset_ns: int) -> None:
     """Step the clock of the node with this data folder. The runner calls it."""
     draft = data_folder.with_name(f"{OFFSET_FILE}.new")
-    draft.write_text(str(offset_ns))
+    draft.write_text(str(offset_ns), encoding="utf-8")
     draft.replace(data_folder.with_name(OFFSET_FILE))
 
 
@@ -159,4 +159,4 @@ class WallClock:
         return True
 
     def _read_offset(self) -> int:
-        return int(self._file.read_text()) if self._file.exists() else 0
+        return int(self._file.read_text(encoding="utf-8")) if self._file.exists() else 0

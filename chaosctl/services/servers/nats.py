@@ -94,7 +94,8 @@ class Nats(System):
 
         config_file = Path(node.folder, "nats.conf")
         self._is_first_start = not config_file.exists()
-        config_file.write_text(json.dumps(settings))  # NATS's configuration format is a superset of JSON.
+        # NATS's configuration format is a superset of JSON.
+        config_file.write_text(json.dumps(settings), encoding="utf-8")
         return [["nats-server", "--config", str(config_file)]]
 
     def connect(self) -> "_BlockingClient":

@@ -174,7 +174,7 @@ class PostgreSql(SqlSystem):
         if self.node.is_tested:
             statements = (*CREATE_TABLES, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {APP_NAME}")
             initialize_data_folder(data.parent, "postgres", [*single_user, APP_NAME], "\n".join(statements))
-        (data / "pg_hba.conf").write_text(f"host all,replication {APP_NAME},{READER} all trust\n")
+        (data / "pg_hba.conf").write_text(f"host all,replication {APP_NAME},{READER} all trust\n", encoding="utf-8")
 
     def _settings(self) -> dict[str, str]:
         host, port = self.node.listen_address(PORT)

@@ -86,10 +86,10 @@ class RabbitMq(System):
         folder = Path(self.node.folder)
         self._is_first_start = not (folder / "rabbitmq.conf").exists()
         if self._is_first_start:
-            (folder / "plugins").write_text("[].")  # None is enabled: this is an empty Erlang list.
-            (folder / "definitions.json").write_text(json.dumps(_definitions()))
+            (folder / "plugins").write_text("[].", encoding="utf-8")  # None is enabled: this is an empty Erlang list.
+            (folder / "definitions.json").write_text(json.dumps(_definitions()), encoding="utf-8")
             settings = [f"{name} = {value}" for name, value in self.node.setting_texts().items()]
-            (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines() + settings) + "\n")
+            (folder / "rabbitmq.conf").write_text("\n".join(self._config_lines() + settings) + "\n", encoding="utf-8")
         variables = self._cluster_variables() if self._has_cluster else self._standalone_variables()
         self.environment = _folder_variables(folder) | variables
         return [[str(_server_program())]]

@@ -67,7 +67,7 @@ class RedisSentinel(System):
         self._is_first_start = not server_file.exists()
         for file, lines in ((server_file, self._server_config()), (sentinel_file, self._sentinel_config())):
             if not file.exists():
-                file.write_text("\n".join(lines) + "\n")
+                file.write_text("\n".join(lines) + "\n", encoding="utf-8")
         return [["redis-server", str(server_file)], ["redis-server", str(sentinel_file), "--sentinel"]]
 
     def _server_config(self) -> list[str]:

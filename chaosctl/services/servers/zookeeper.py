@@ -76,8 +76,10 @@ class ZooKeeper(System):
         """Return the command of a server. All servers know each other from the start."""
         folder = Path(self.node.folder)
         config_file = folder / "zoo.cfg"
-        (folder / "myid").write_text(str(self.node.number_of(self.node.name)))
-        config_file.write_text("".join(f"{name}={value}\n" for name, value in self._settings().items()))
+        (folder / "myid").write_text(str(self.node.number_of(self.node.name)), encoding="utf-8")
+        config_file.write_text(
+            "".join(f"{name}={value}\n" for name, value in self._settings().items()), encoding="utf-8"
+        )
 
         variables = ["JMXDISABLE=true", f"SERVER_JVMFLAGS={JAVA_FLAGS}"]
         return [["env", *variables, find_program("zkServer.sh"), "start-foreground", str(config_file)]]
@@ -130,7 +132,7 @@ class ZooKeeper(System):
         """Return the epoch, ZooKeeper's number for a leader's term, if this server leads."""
         if "Mode: leader" not in sessions.reads.command(b"srvr"):
             return None
-        return int(Path(self.node.folder, "version-2", "currentEpoch").read_text())
+        return int(Path(self.node.folder, "version-2", "currentEpoch").read_text(encoding="utf-8"))
 
     def read(self, sessions: Sessions, key: object) -> object:
         """Return the value of a key, or None. The `_async` calls are the only ones that can have a timeout."""
