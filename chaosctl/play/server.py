@@ -16,12 +16,14 @@ The page gets `setup` once, and then keeps asking for the next `frame`. `GameSer
 import re
 import secrets
 import socket
+import sys
 import threading
 import time
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import TCPServer
 from typing import Any, NamedTuple
 
 import msgspec
@@ -147,6 +149,8 @@ class GameFrame(msgspec.Struct):
 class GameServer(ThreadingHTTPServer):
     """Listens on loopback from its creation, and answers after `start`. Raises BadInput for a taken port."""
 
+    allow_reuse_address = sys.platform != "win32"  # There, it would let two servers listen on one port.
+
     def __init__(self, port: int) -> None:
         try:
             super().__init__(("127.0.0.1", port), _Handler)
@@ -159,6 +163,11 @@ class GameServer(ThreadingHTTPServer):
         self._result: Result | None = None
         self._has_shown_result = threading.Event()
         self._start_s = time.monotonic()
+
+    def server_bind(self) -> None:
+        """Bind without the reverse DNS lookup of the base class, which takes 35 s on some Macs."""
+        TCPServer.server_bind(self)
+        self.server_port = self.server_address[1]
 
     def start(self, engine: Engine) -> None:
         """Answer requests about this game in other threads, until `stop`."""

@@ -63,7 +63,7 @@ def select(files: Sequence[str], expression: str) -> list[str]:
     shared = os.path.commonpath([Path(file).absolute().parent for file in files])
 
     def matches(file: str) -> bool:
-        text = os.path.relpath(file, shared).removesuffix(".toml")
+        text = os.path.relpath(file, shared).replace(os.sep, "/").removesuffix(".toml")
         with suppress(OSError, ValueError, RecursionError):  # Loading reports that.
             text += f" {tomli.loads(Path(file).read_text(encoding='utf-8')).get('name', '')}"
         return any(all((word in text.lower()) != bool(negation) for *negation, word in each) for each in alternatives)

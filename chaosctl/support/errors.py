@@ -13,7 +13,6 @@ exception, so `error_messages.py` turns every other exception into a RunError.
 Nodes run in other processes and cannot raise these errors to the runner. They use the prefixes at the end of this file.
 """
 
-import shlex
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -22,6 +21,8 @@ from enum import IntEnum
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TypeVar
+
+from chaosctl.support.text import shell_argument
 
 T = TypeVar("T")
 
@@ -147,10 +148,12 @@ def pip_install_command(*requirements: str) -> str:
     A plain `pip install` would not do, because the `pip` in PATH may belong to another Python.
     """
     if Path(sys.prefix, "pipx_metadata.json").exists():
-        return shlex.join(["pipx", "inject", "chaosctl", *requirements])
-    if find_spec("pip"):
-        return shlex.join([sys.executable, "-m", "pip", "install", *requirements])
-    return shlex.join(["uv", "pip", "install", "--python", sys.executable, *requirements])  # uv installs no pip.
+        words = ["pipx", "inject", "chaosctl"]
+    elif find_spec("pip"):
+        words = [sys.executable, "-m", "pip", "install"]
+    else:  # uv installs no pip.
+        words = ["uv", "pip", "install", "--python", sys.executable]
+    return " ".join(map(shell_argument, [*words, *requirements]))
 
 
 def resolve_all(resolve: Callable[[str], T], names: Iterable[str]) -> list[T]:

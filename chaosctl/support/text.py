@@ -6,6 +6,7 @@ node's output could control the terminal.
 
 import re
 import shlex
+import sys
 import unicodedata
 from collections.abc import Sequence
 
@@ -23,7 +24,19 @@ def printable(text: str, limit: int = 400) -> str:
 
 def shell_argument(value: object) -> str:
     """Quote a path for a command that the user may copy. Unlike `printable`, this never shortens it."""
-    return escape_controls(shlex.quote(str(value)))
+    quote = _quote_for_windows if sys.platform == "win32" else shlex.quote
+    return escape_controls(quote(str(value)))
+
+
+def _quote_for_windows(text: str) -> str:
+    """Quote an argument for cmd.exe, which knows no single quotes.
+
+    We double an inner quote. cmd.exe would take an escaped one for the end, and a `<` after it for a redirection.
+    """
+    if re.fullmatch(r"[\w.:=+/\\-]+", text):
+        return text
+    escaped = re.sub(r'(\\+)(?="|\Z)', r"\1\1", text)  # Backslashes are special only before a quote.
+    return '"' + escaped.replace('"', '""') + '"'
 
 
 def printable_json(value: object, limit: int = 80) -> str:

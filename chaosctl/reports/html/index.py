@@ -11,6 +11,7 @@ some experiments, the others get no new page, and so perhaps no link. What canno
 A folder that has neither runs nor searches is not ours, and is ignored.
 """
 
+import os
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
@@ -121,7 +122,7 @@ def write_index(results: Path, only: Collection[str] | None = None) -> Path | No
         title=f"Results: {counts} as expected",
         tone=entries[0].tone if unexpected else "pass",
         groups={"Not as expected": unexpected, "As expected": entries[len(unexpected) :]},
-        link=lambda path: quote(bytes(path.relative_to(results))),
+        link=lambda path: quote(os.fsencode(path.relative_to(results).as_posix())),
         columns=("consistency", *trends.PLOTTED),
         trends=trends,
     )

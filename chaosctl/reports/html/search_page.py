@@ -187,7 +187,7 @@ def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
     """Write a run's page into its folder. Return a link that is relative to the folder `linked_from`."""
     run = read_run(run_folder)
     write_text(run_folder / HTML_REPORT_FILE, render(run))
-    href = quote(os.path.relpath(run_folder / HTML_REPORT_FILE, linked_from))
+    href = quote(os.path.relpath(run_folder / HTML_REPORT_FILE, linked_from).replace(os.sep, "/"))
     return RunLink(f"seed {run.metadata['seed']}", href)
 
 
