@@ -12,14 +12,14 @@ PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --no-loadscope-reorder --
 # A long target takes SHARD=3/12, and leaves out what has passed on the same code. PASSED= runs that again.
 SHARD :=
 PASSED = $(CURDIR)/.pytest_cache/passed/$(shell { git rev-parse HEAD; git diff HEAD; } | git hash-object --stdin | cut -c-12)
-LONG = CHAOSCTL_SHARD=$(SHARD) CHAOSCTL_PASSED=$(PASSED)
+LONG = CHAOSCTL_SHARD=$(SHARD) CHAOSCTL_PASSED="$(PASSED)"
 # The planted applications and the examples start `python3`, which must have the drivers.
 CONFORMANCE = PATH="$(CURDIR)/$(BIN):$$PATH" CHAOSCTL_CONFORMANCE=1 $(LONG) $(BIN)/pytest --dist loadgroup
 SLICES := 100
 REAL_TIME_AT_ONCE := 6
 # CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance
-PYTHONS := python3.12 python3.13 python3.14
+PYTHONS := python3.12 python3.13 python3.14 python3.15
 BLIND := --seeds 1000 --seconds 20
 SIZE := normal
 MUTANTS := --seed 1 --count 50
@@ -115,7 +115,7 @@ soak: $(VENV)/.developer  ## 2,000 seeds of each pattern, and as many single fau
 
 versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.
 	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -c $(LOCK) -e '.[dev]' || exit 1; done
-	CHAOSCTL_PYTHONS="$(PYTHONS:%=$(CURDIR)/$(VENV)/%/bin/python)" \
+	CHAOSCTL_PYTHONS="$(PYTHONS:%='$(CURDIR)/$(VENV)/%/bin/python')" \
 		$(BIN)/pytest -n 2 tests/runner/runtimes/test_simulation_reproducible.py
 
 violations: $(VENV)/.developer  ## Check that every broken variant and mutant fails, in its own experiment and in a blind search (BLIND).

@@ -44,14 +44,15 @@ jobs:
       - run: make ${{ matrix.target }}
   environments:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 240
     container:
       image: debian:12
       options: --init --privileged  # Each environment drops the privileges that its users lack.
     steps:
-      - run: apt-get update && apt-get install --yes curl git make nodejs procps python3-venv
+      - run: apt-get update && apt-get install --yes bzip2 curl git make nodejs procps python3-venv
       - uses: actions/checkout@v4
       - run: make servers
+      - uses: mamba-org/setup-micromamba@v2  # For the other versions of Python.
       - run: make environments WITH_TESTS=1
   versions:
     runs-on: ubuntu-latest
@@ -61,6 +62,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: |
+            3.15
             3.14
             3.13
             3.12
@@ -72,7 +74,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5

@@ -23,6 +23,16 @@ jobs:
       - run: make browser servers engine
       - run: make lint test TESTS="not conformance"  # With the `thorough` tests.
       - run: git config --global --add safe.directory "$PWD" && make slice
+  newest-python:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with: { path: "我的 项目" }
+      - uses: actions/setup-python@v5
+        with: { python-version: "3.15" }
+      - run: make demo test
+        working-directory: "我的 项目"
   macos:
     runs-on: macos-latest
     timeout-minutes: 45

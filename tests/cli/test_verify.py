@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -15,11 +16,11 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.search.verify.counterexample import write_run
 from chaosctl.search.verify.scope import BoundedSystem
 from chaosctl.support.errors import BadInput, ExitCode
-from tests.cli.commands import stdout_of
+from tests.cli.commands import run_chaosctl, stdout_of
 from tests.cli.json_schema import schema_errors
 from tests.conftest import HANG_TIMEOUT_S
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = shlex.quote(str(Path(__file__).parents[2] / "examples"))
 
 TINY_TCC = 'system.pattern = "tcc"\nverify = { timers = 0, operations = 1 }\n'
 
@@ -146,7 +147,7 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
 )
 def test_bad_input_says_what_to_do(arguments, advice):
     with pytest.raises(BadInput, match=advice):
-        stdout_of(f"verify {arguments}")
+        run_chaosctl(f"verify {arguments}")
 
 
 @pytest.mark.thorough

@@ -1,7 +1,8 @@
 """Follows the README in each place where users run chaosctl: `make environments`.
 
-Each place gets a copy of the checkout in a private folder, and a fresh install. `make test` runs only with
---with-tests. Otherwise uv installs what it would have installed. A place that cannot be made here is no pass.
+Each place gets a copy of the checkout in a private folder, with a space and Chinese characters in its path, and a fresh
+install. `make test` runs only with --with-tests. Otherwise uv installs what it would have installed.
+A place that cannot be made here is no pass.
 """
 
 import argparse
@@ -12,7 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from uv import find_uv_bin
@@ -37,6 +38,8 @@ class Place:
     """How a place differs from this machine."""
 
     python: str = os.path.realpath(sys.executable)
+    conda_version: str = ""
+    """If set, this version of Python is installed from conda-forge, and used in place of `python`."""
     confined_user: str = ""
     """Who runs the commands, with no more privileges than in a default Docker container."""
     has_lowest_versions: bool = False
@@ -50,6 +53,10 @@ PLACES = {
     "debian-python": Place(DEBIAN_PYTHON, has_cluster=True),
     "lowest": Place(DEBIAN_PYTHON, has_lowest_versions=True, has_cluster=True),  # Old wheels need an old Python.
     "macos": Place(emulation="tests/environments/macos"),
+    "python3.12": Place(conda_version="3.12", confined_user="nobody"),
+    "python3.13": Place(conda_version="3.13", confined_user="nobody"),
+    "python3.14": Place(conda_version="3.14", confined_user="nobody"),
+    "python3.15": Place(conda_version="3.15", confined_user="nobody"),
 }
 
 
@@ -65,7 +72,7 @@ def main() -> None:
     for name in options.names:
         print(name, flush=True)
         why_not = _why_impossible(PLACES[name])
-        problems[name] = f"not tested: {why_not}" if why_not else _follow_readme(PLACES[name], options.with_tests)
+        problems[name] = f"not tested: {why_not}" if why_not else _try_place(PLACES[name], options.with_tests)
     for name, problem in problems.items():
         print(f"✗ {name}: {problem}" if problem else f"✓ {name}")
     sys.exit(any(problems.values()))
@@ -78,9 +85,23 @@ def _why_impossible(place: Place) -> str:
         return f"it needs PostgreSQL: {install_command}"
     if place.python == DEBIAN_PYTHON and not (Path("/etc/debian_version").exists() and Path(place.python).exists()):
         return "it needs Debian with python3-venv"
+    if place.conda_version and not shutil.which("micromamba"):
+        return "it needs micromamba"
     if place.emulation and not (ROOT / place.emulation / "sitecustomize.py").exists():
         return f"{place.emulation} is missing"
     return why_not_confinable() if place.confined_user else ""
+
+
+def _try_place(place: Place, with_tests: bool) -> str:
+    """Install the Python of a place if it needs one, and follow the README. Return the first problem, or ""."""
+    if not place.conda_version:
+        return _follow_readme(place, with_tests)
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)  # For the confined user.
+        options = ["--quiet", "--yes", "--channel=conda-forge", f"--prefix={folder}/conda"]
+        if subprocess.call(["micromamba", "create", *options, f"python={place.conda_version}"]) != 0:
+            return "not tested: micromamba could not install its Python"
+        return _follow_readme(replace(place, python=f"{folder}/conda/bin/python3"), with_tests)
 
 
 def _follow_readme(place: Place, with_tests: bool) -> str:
@@ -105,7 +126,7 @@ def _follow_readme(place: Place, with_tests: bool) -> str:
 
 def _create_home(place: Place) -> Path:
     """Return a folder that only its owner may enter, like /root, with the checkout and uv."""
-    home = Path(tempfile.mkdtemp(prefix="place-"))
+    home = Path(tempfile.mkdtemp(prefix="我的 place-"))
     git = ["git", "-c", f"safe.directory={ROOT}", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     for name in subprocess.check_output(git, cwd=ROOT, text=True).split("\0")[:-1]:
         if (ROOT / name).is_file():
@@ -133,6 +154,8 @@ def _commands(place: Place, with_tests: bool) -> Iterator[DocCommand]:
     *_, search = FIRST_EXAMPLES
     for command in dict.fromkeys([*find_commands(ROOT / "README.md"), *FIRST_EXAMPLES]):
         if "play" in command.text or command.text == "make site":  # These need a player, or a browser.
+            continue
+        if command.text.startswith("make findings"):  # The nightly workflow has a job for these.
             continue
         if command.text != "make test" or with_tests:
             yield command

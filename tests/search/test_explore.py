@@ -21,7 +21,7 @@ from tests.mutants.table import MUTANTS
 
 SCRIPTED = "two-phase-commit/explore"
 UNDER_LOAD = "paxos/no-fault --set workload.script=[]"
-ECHO = Path(__file__).parents[2] / "examples" / "echo" / "echo.toml"
+ECHO = shlex.quote(str(Path(__file__).parents[2] / "examples" / "echo" / "echo.toml"))
 
 
 class Workers:
@@ -122,7 +122,7 @@ def test_a_node_on_processes_gets_faults_although_its_file_has_none():
 
 @pytest.mark.parametrize("arguments", [f"{SCRIPTED} --resume", f"{SCRIPTED} --all", f"{ECHO} --limit 1"])
 def test_an_option_without_an_effect_is_refused(arguments):
-    with pytest.raises(BadInput, match=arguments.split()[1]):
+    with pytest.raises(BadInput, match=shlex.split(arguments)[1]):
         explore(arguments)
 
 
@@ -174,7 +174,7 @@ def test_all_single_faults_take_effect_and_pass():
     ],
 )
 def test_correct_patterns_survive_single_faults(name):
-    assert explore(f"{EXPERIMENTS[name]} --seeds 60")["exit_code"] == 0
+    assert explore(f"{shlex.quote(str(EXPERIMENTS[name]))} --seeds 60")["exit_code"] == 0
 
 
 def test_crash_during_stalled_commit_reports_no_commit():

@@ -37,6 +37,7 @@ MISSING_FUNCTIONS = ("prctl", "unshare", "setns", "umount2")
 MAX_OPEN_FILES = 256
 MAX_SOCKET_PATH_BYTES = 103
 SOCK_SEQPACKET = 5
+SYS_PIDFD_OPEN = 434  # The Python of conda-forge has no `os.pidfd_open`.
 SYS_PIDFD_GETFD = 438
 
 real_import, real_stat = builtins.__import__, os.stat
@@ -110,7 +111,9 @@ def borrow_tcp_sockets(pid):
     """Ask each socket of a process, as macOS does. On Linux, psutil reads the whole machine's table: 14 ms."""
     ctypes, psutil, socket = map(real_import, ("ctypes", "psutil", "socket"))
     libc = ctypes.PyDLL(None, use_errno=True)
-    with open(os.pidfd_open(pid), "rb", buffering=0) as process:
+    if (descriptor := libc.syscall(SYS_PIDFD_OPEN, pid, 0)) < 0:
+        raise ProcessLookupError(pid)
+    with open(descriptor, "rb", buffering=0) as process:
         for number in os.listdir(f"//proc/{pid}/fd"):  # The second slash gets past MISSING_PATHS.
             with suppress(FileNotFoundError):
                 if not os.readlink(f"/proc/{pid}/fd/{number}").startswith("socket:"):
@@ -143,6 +146,8 @@ def audit(event, arguments):
         refuse(errno.ENOENT, arguments[0])
     elif event in ("socket.bind", "socket.connect"):
         check_address(arguments[1])
+    elif event == "socket.gethostbyaddr":  # In any program. It is no OSError, because `getfqdn` would ignore that.
+        raise RuntimeError("a reverse DNS lookup takes 35 s on some Macs")
     elif event == "socket.__new__" and arguments[2] == SOCK_SEQPACKET:
         refuse(errno.EPROTONOSUPPORT, "SOCK_SEQPACKET")
     elif event == "ctypes.dlsym" and arguments[1] in MISSING_FUNCTIONS and is_called_by_us():

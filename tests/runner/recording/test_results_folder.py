@@ -1,6 +1,7 @@
 """An unwritable or full results folder gives a clear error and exit code 3. Partial results stay readable."""
 
 import os
+import shlex
 import subprocess
 import sys
 
@@ -15,7 +16,7 @@ from tests.runner.whole_program import echo_experiment
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 UNSHARED_SHELL = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
-CHAOSCTL = f"{sys.executable} -m chaosctl"
+CHAOSCTL = f"{shlex.quote(sys.executable)} -m chaosctl"
 
 
 @pytest.fixture

@@ -5,6 +5,7 @@ To compare Python versions too, `make versions` lists their interpreters in CHAO
 
 import hashlib
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -39,7 +40,7 @@ SAMPLE_EXPERIMENTS = [  # Per pattern, one run with losses or crashes, and one w
 ]
 
 SEED = 7
-PYTHONS = os.environ.get("CHAOSCTL_PYTHONS", "").split()
+PYTHONS = shlex.split(os.environ.get("CHAOSCTL_PYTHONS", ""))
 
 
 def digest(name: str, seed: int) -> str:

@@ -58,5 +58,6 @@ def test_an_address_has_a_host_and_a_port():
 
 
 @pytest.mark.processes
+@pytest.mark.linux
 def test_nodes_that_know_each_other_by_host_get_hosts_of_their_own():
     assert transport_of(load(START.replace("peers:80", "peers:80|host"))) == "packets"

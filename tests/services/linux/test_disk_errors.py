@@ -24,8 +24,12 @@ dispatcher.run(lambda: subprocess.Popen([sys.executable, "-S", "-c", *sys.argv[2
 """
 
 PROGRAM = """
-import errno, mmap, sys
+import ctypes, errno, mmap, sys
 from os import *
+def copy_file_range(source, target, count, offset):  # The Python of conda-forge lacks it.
+    start = ctypes.byref(ctypes.c_int64(offset))
+    if ctypes.CDLL(None, use_errno=True).copy_file_range(source, start, target, None, count, 0) < 0:
+        raise OSError(ctypes.get_errno(), "")
 file, mapped, outside = (open(name, O_RDWR) for name in ("data/file", "data/mapped", "data-2/file"))
 mapping = mmap.mmap(mapped, 1)
 for code in sys.argv[1:]:
