@@ -11,7 +11,7 @@ _ERROR_HANDLER = "chaosctl.fallback"
 
 _SYMBOLS_BY_FALLBACK = {
     "+": "✓✔",
-    "x": "✗✘\N{MULTIPLICATION SIGN}",
+    "x": "✗✘✕\N{MULTIPLICATION SIGN}",
     "-": "─━═┄┈╌—\N{EN DASH}\N{MINUS SIGN}",
     "|": "│┃║┆┊╎‖",
     ">": "→►▶▸",
@@ -21,6 +21,7 @@ _SYMBOLS_BY_FALLBACK = {
     "*": "◆●•■★",
     "o": "◇○□",
     ".": "·░",
+    ":": "⋮",
     "~": "≈",
     '"': "“”",
     "'": "\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}",

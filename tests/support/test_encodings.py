@@ -2,6 +2,7 @@
 
 import ast
 import io
+import re
 import unicodedata
 from pathlib import Path
 
@@ -30,24 +31,24 @@ def test_only_what_the_encoding_lacks_is_replaced(encoding, expected):
     assert printed("✓ n1 ─► 脑 ┬█", encoding) == expected
 
 
-@pytest.fixture(scope="module")
-def syntax_nodes():
-    """Every call, `with` and string of chaosctl with its place, but no docstring."""
-    found = []
+def syntax_nodes(wanted_text):
+    """Yield each node but the docstrings, with its place. To save time, we parse only the files that match."""
     for path in sorted(PACKAGE.rglob("*.py")):
-        docstrings = set()
-        for node in ast.walk(ast.parse(path.read_bytes())):
+        source = path.read_text(encoding="utf-8")
+        if not re.search(wanted_text, source):
+            continue
+        name, docstrings = path.relative_to(PACKAGE), set()
+        for node in ast.walk(ast.parse(source)):
             if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
                 docstrings.add(node.value)
-            elif isinstance(node, ast.Call | ast.With | ast.Constant) and node not in docstrings:
-                found.append((f"{path.relative_to(PACKAGE)}:{node.lineno}", node))
-    return found
+            elif hasattr(node, "lineno") and node not in docstrings:
+                yield f"{name}:{node.lineno}", node
 
 
 @pytest.mark.thorough
-def test_every_symbol_has_a_fallback(syntax_nodes):
+def test_every_symbol_has_a_fallback():
     unreadable = {}
-    for place, node in syntax_nodes:
+    for place, node in syntax_nodes(r"[^\x00-\x7f]|\\[uUN]"):
         if isinstance(node, ast.Constant) and isinstance(node.value, str) and not place.startswith(FOR_BROWSERS):
             for symbol in filter(is_symbol, node.value):
                 if printed(symbol, "ascii").startswith("\\"):
@@ -61,8 +62,8 @@ def is_symbol(character):
 
 
 @pytest.mark.thorough
-def test_no_file_is_opened_in_the_encoding_of_the_locale(syntax_nodes):
-    places = [place for place, node in syntax_nodes if uses_the_locale(node)]
+def test_no_file_is_opened_in_the_encoding_of_the_locale():
+    places = [place for place, node in syntax_nodes(r"(read_text|write_text|open)\(") if uses_the_locale(node)]
     assert places == [], 'add encoding="utf-8"'
 
 
