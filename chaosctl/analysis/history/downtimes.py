@@ -12,7 +12,7 @@ A step that never came, as when a node is not restarted, has the time END_OF_TIM
 from collections import defaultdict
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started
+from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
@@ -80,18 +80,18 @@ def nodes_with_disk_loss(recording: Recording) -> set[str]:
 
 
 def own_exits(recording: Recording) -> list[Exited]:
-    """Return the exits that no crash caused: a node gave up after a disk error, or has a bug."""
+    """Return the exits that no crash or clean stop caused: a node gave up after a disk error, or has a bug."""
     crashes = defaultdict(list)
     for fault in Phases.of(recording).faults:
         if not fault.row.is_crash_start:
             continue
         for node in fault.row.targets:
             crashes[node].append(fault)
-    killed = {(event.node, event.incarnation) for event in events_of(recording, Killed)}
+    stopped = {(event.node, event.incarnation) for event in events_of(recording, Killed, StopRequested)}
 
     exits = []
     for event in events_of(recording, Exited):
-        if (event.node, event.incarnation) in killed:
+        if (event.node, event.incarnation) in stopped:
             continue
         is_during_crash = any(crash.start_ns <= event.time <= crash.end_ns for crash in crashes[event.node])
         if not is_during_crash:

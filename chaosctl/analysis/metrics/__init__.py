@@ -23,6 +23,7 @@ METRICS: dict[str, str] = {
     "detect-time": "chaosctl.analysis.metrics.failover:DetectTime",
     "takeover-time": "chaosctl.analysis.metrics.failover:TakeoverTime",
     "recovery-time": "chaosctl.analysis.metrics.downtime:RecoveryTime",
+    "dropped-requests": "chaosctl.analysis.metrics.draining:DroppedRequests",
     "latency-p50": "chaosctl.analysis.metrics.clients:LatencyP50",
     "latency-p95": "chaosctl.analysis.metrics.clients:LatencyP95",
     "latency-p99": "chaosctl.analysis.metrics.clients:LatencyP99",

@@ -6,9 +6,12 @@ programs ignored the signal. For a power cut, we tell which files it emptied or 
 A *step* is a group of faults after which the run waits for the system to recover.
 """
 
+import math
 from collections.abc import Iterator
 
+from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.analysis.history.drains import Drain, drains_of, refused_connection_count
 from chaosctl.analysis.history.event_types.runner import FileCutShort, Killed, StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -19,7 +22,7 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.reports.details.harms import blamed_faults
 from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_MS, to_ns
 
 
 def deployment_rows(run: StoredRun) -> list[SummaryRow]:
@@ -49,6 +52,29 @@ def deployment_rows(run: StoredRun) -> list[SummaryRow]:
         note = "downtime " + number_text(run, "downtime", longest)
     restart = "a rolling restart" if len(nodes) > 1 else "a clean restart"
     return [SummaryRow("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
+
+
+def drain_rows(recording: Recording) -> list[SummaryRow]:
+    """Return whether the programs finished their requests after SIGTERM, apart from the connections they refused."""
+    drains = drains_of(recording)
+    if not (drains and recording.info.load.has_clients):
+        return []
+    refused_count = sum(refused_connection_count(recording, drain) for drain in drains)
+    note = f"{count_text(refused_count, 'new connection')} refused" if refused_count else ""
+    return [SummaryRow("draining", _drain_text(drains), note)]
+
+
+def _drain_text(drains: list[Drain]) -> str:
+    if not any(drain.is_watched for drain in drains):
+        return "not tested: chaosctl cannot see this program's requests in flight"
+    in_flight_count = sum(drain.in_flight_count for drain in drains)
+    if not in_flight_count:
+        return "not tested: no request was caught in flight at SIGTERM"
+    requests = count_text(in_flight_count, "request")
+    if dropped_count := sum(drain.dropped_count for drain in drains):
+        return f"SIGTERM dropped {dropped_count} of {requests} in flight"
+    longest_ns = max(max(drain.finished_after_ns, default=0) for drain in drains)
+    return f"{requests} in flight finished within {math.ceil(longest_ns / NS_PER_MS)} ms of SIGTERM"
 
 
 def ignored_signals(recording: Recording) -> Iterator[str]:

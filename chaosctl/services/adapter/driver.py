@@ -116,6 +116,14 @@ class Instructions(msgspec.Struct):
         values = {**node_values(self.node, member), **options.get("addresses", {}), **more_values}
         return fill_command(words, values, self.node, member)
 
+    @property
+    def http_ports(self) -> list[int]:
+        """The ports at which the program itself reads the clients' HTTP requests, with no proxy in between."""
+        if not isinstance(self.recipe, ProgramRecipe) or self.node.container:
+            return []
+        ready = self.recipe.options.get("ready", "")
+        return [self.node.listen_address(port).port for port in self.node.listening if f"{{listen:{port}}}" in ready]
+
     @classmethod
     def read(cls, data_folder: Path) -> "Instructions":
         return msgspec.json.decode((data_folder.parent / INSTRUCTIONS_FILE).read_bytes(), type=cls)

@@ -15,7 +15,6 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
@@ -54,25 +53,19 @@ class ServicePrograms:
         """The process of the first program."""
         return self._processes[0].pid
 
-    def terminate(self, when_ended: Callable[[], None]) -> None:
-        """Stop the programs in the background, like a container: SIGTERM, then SIGKILL for any remaining children."""
-
-        def stop_all() -> None:
-            self._send_sigterm()
-            for process in self._processes:
-                process.wait()
-            _kill_descendants()
-            when_ended()
-
+    def send_sigterm(self) -> None:
         self._is_terminating = True
-        threading.Thread(target=stop_all, daemon=True).start()
-
-    def _send_sigterm(self) -> None:
         if self._container:
             self._container.terminate()  # Our child only attaches to it.
             return
         for process in self._processes:
             process.terminate()
+
+    def wait_until_ended(self) -> None:
+        """Wait for the programs to exit, and then kill any remaining children, as a container does."""
+        for process in self._processes:
+            process.wait()
+        _kill_descendants()
 
     def _exit_when_ended(self, process: Process) -> None:
         """Exit when a program ends on its own, so that the runner sees the node exit."""

@@ -40,6 +40,7 @@ class StepLoad:
     Between steps they race, and each step then calls the methods that suit its faults:
 
         a crash                  write_just_before_crash, the crash
+        a clean stop             write_around_clean_stop, the stop
         a delay, then a crash    pause, the delay, write_then_read, the crash, read_from_survivors
 
     `pause` stops the whole steady load, until `resume` or `write_then_read`. It has nothing to do with the fault
@@ -100,6 +101,15 @@ class StepLoad:
         """
         self._send_last_writes()
         await self._clock.wait_while(lambda: self._clients.pending_probes > PARALLEL_PROBES // 2, poll_ns=POLL_NS // 10)
+
+    async def write_around_clean_stop(self, targets: Sequence[str]) -> None:
+        """Finish some writes, which the stop must save. Then send more to its targets, which it must drain."""
+        self._send_last_writes()
+        await self._clients.finish_probes()
+        if nodes := [node for node in targets if node in self._workload.nodes]:
+            self._send_probes(self._workload.last_writes(PARALLEL_PROBES, self._random), nodes)
+        else:  # A worker gets its work through the other nodes.
+            await self.write_just_before_crash()
 
     async def spare_paused_nodes(self, pause: Pause) -> None:
         """Send paused nodes hardly any load, until the last client timeout before they resume.

@@ -10,7 +10,6 @@ The TCP proxy needs this to apply the right faults: a partition between n1 and n
 import math
 import os
 import socket
-import struct
 import sys
 from collections.abc import Iterator, Set
 from contextlib import suppress
@@ -18,11 +17,11 @@ from contextlib import suppress
 import psutil
 import trio
 
-from chaosctl.services.linux import netlink
 from chaosctl.services.linux.addresses import Address
 from chaosctl.services.linux.carrier import RootPids
 from chaosctl.services.linux.loopback import Loopback
-from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG, NO_COOKIE, SOCK_DIAG_BY_FAMILY
+from chaosctl.services.linux.netlink import NETLINK_SOCK_DIAG
+from chaosctl.services.linux.socket_diag import socket_state
 from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.support.capabilities import access_to_process
 from chaosctl.support.process_tree import descendants, parent_of
@@ -32,12 +31,6 @@ MAX_RECENT_PIDS = 100
 
 REST_FACTOR = 1.5
 """A search with psutil and the rest after it take this many times as long as the search."""
-
-ANY_STATE_MASK = 0xFFFFFFFF
-
-# Offsets in the kernel's answer: a struct nlmsghdr, then a struct inet_diag_msg (linux/inet_diag.h).
-MESSAGE_TYPE_OFFSET = 4
-INODE_OFFSET = 84
 
 
 class SocketOwners:
@@ -65,12 +58,12 @@ class SocketOwners:
         """
         if self._kernel is None:
             return await self._node_by_ports((client.port, server.port))
-        inode = _client_inode(self._kernel, client, server)
+        inode = socket_state(self._kernel, client, server).inode
         node = self.nodes_by_inode({inode}).get(inode)
         if node is None:
             # Either another program owns the socket, or a node closed it while we searched. Ask the kernel again: in
             # the second case, this raises LookupError.
-            _client_inode(self._kernel, client, server)
+            socket_state(self._kernel, client, server)
         return node
 
     def nodes_by_inode(self, inodes: Set[int]) -> dict[int, str | None]:
@@ -155,27 +148,3 @@ def _read_link(pid: int, descriptor: str) -> str:
     except PermissionError:
         with access_to_process(pid):
             return os.readlink(path)
-
-
-def _client_inode(kernel: socket.socket, client: Address, server: Address) -> int:
-    """Return the inode of the client's socket. sock_diag(7) is far faster than reading /proc/net/tcp.
-
-    An IPv4 query also finds IPv6 sockets that are connected to an IPv4 address, such as Java's.
-    """
-    netlink.send_request(kernel, SOCK_DIAG_BY_FAMILY, _select_connection(client, server))
-    answer = kernel.recv(netlink.MAX_DATAGRAM_BYTES)
-    (message_type,) = struct.unpack_from("=H", answer, MESSAGE_TYPE_OFFSET)
-    if message_type == SOCK_DIAG_BY_FAMILY:
-        (inode,) = struct.unpack_from("=I", answer, INODE_OFFSET)
-        if inode != 0:  # A closed socket stays in the table for a while, without an inode.
-            return int(inode)
-    raise LookupError(f"the connection from {client} is closed")
-
-
-def _select_connection(client: Address, server: Address) -> bytes:
-    """Return a struct inet_diag_req_v2 that selects one connection."""
-    protocol = struct.pack("=BB2xI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE_MASK)
-    ports = struct.pack("!HH", client.port, server.port)
-    hosts = struct.pack("16s16s", socket.inet_aton(client.host), socket.inet_aton(server.host))
-    cookie = struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
-    return protocol + ports + hosts + cookie

@@ -62,6 +62,23 @@ class Killed(RunnerEvent):
     """The runner killed a node. `Exited` follows."""
 
 
+class StopRequested(RunnerEvent):
+    """The runner began a clean stop of a real program. SIGTERM and `Exited` follow."""
+
+
+class RequestsInFlight(RunnerEvent):
+    """A program got SIGTERM while it was working on `count` requests. There is no event if chaosctl cannot see them."""
+
+    count: int
+
+
+class RequestFinished(RunnerEvent):
+    """One of the `RequestsInFlight` got its response."""
+
+    after_ns: int
+    """How long after the signal, or 0 if the response may have come first."""
+
+
 class Exited(RunnerEvent):
     """A node's process ended."""
 

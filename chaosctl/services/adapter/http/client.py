@@ -21,7 +21,7 @@ import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from email.message import Message
 from functools import cached_property
 from http.client import HTTP_PORT, HTTPS_PORT
@@ -32,6 +32,7 @@ from urllib.request import Request
 from urllib.response import addinfourl
 
 from chaosctl.services.adapter.http.messages import Response, ResponseReader, encode_request
+from chaosctl.services.adapter.in_flight import IN_FLIGHT, SentRequest
 from chaosctl.services.adapter.stopwatch import STOPWATCH
 from chaosctl.services.servers.system import Indeterminate, NoConnection, Refused
 
@@ -85,7 +86,7 @@ class HttpClient:
         connection = self._take_idle(origin) or _Connection(self.open_socket(origin), self._timeout_s)
         try:
             with STOPWATCH:
-                response = self._round_trip(origin, connection, request)
+                response = self._round_trip(origin, connection, method, request)
         except TRANSPORT_ERRORS as error:
             raise Indeterminate(f"{method} {url}: {error}") from error
         finally:
@@ -101,15 +102,22 @@ class HttpClient:
                 while idle:
                     idle.pop().close()
 
-    def _round_trip(self, origin: str, connection: _Connection, request: bytes) -> Response:
+    def _round_trip(self, origin: str, connection: _Connection, method: str, request: bytes) -> Response:
         """Send a request and return its response. Close the idle connections if they may be holding up the server."""
         # Only reusable connections are kept, so one that is not reusable has just been opened.
         is_new = not connection.is_reusable
         connection.send(request)
-        if is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS):
-            with self._without_idle_connections(origin):
-                return connection.receive()
-        return connection.receive()
+        sent = SentRequest(connection.socket, method, len(request))
+        IN_FLIGHT.saw_sent(sent)
+        status = None
+        try:
+            may_be_held_up = is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS)
+            with self._without_idle_connections(origin) if may_be_held_up else nullcontext():
+                response = connection.receive()
+            status = response.status
+        finally:
+            IN_FLIGHT.saw_end(sent, status)
+        return response
 
     def _take_idle(self, origin: str) -> _Connection | None:
         """Return the most recently used connection that is still open, if any."""
@@ -202,7 +210,7 @@ class _Connection:
     def __init__(self, sock: socket.socket, timeout_s: float) -> None:
         self.is_reusable = False
         """Whether it has carried a whole response, after which the server accepts another request."""
-        self._socket = sock
+        self.socket = sock
         self._timeout_s = timeout_s
         self._poll = select.poll()
         self._poll.register(sock, select.POLLIN)
@@ -212,7 +220,7 @@ class _Connection:
         """Send a request. Raises OSError."""
         self.is_reusable = False
         try:
-            self._socket.sendall(request)
+            self.socket.sendall(request)
         except BlockingIOError as error:
             raise TimeoutError("timed out") from error
 
@@ -228,7 +236,7 @@ class _Connection:
             while reader.response is None:
                 if time.monotonic() > deadline:
                     raise TimeoutError("timed out")
-                reader.feed(self._socket.recv(MAX_READ_BYTES))
+                reader.feed(self.socket.recv(MAX_READ_BYTES))
         except BlockingIOError as error:
             raise TimeoutError("timed out") from error
         finally:
@@ -241,7 +249,7 @@ class _Connection:
         return bool(self._poll.poll(within_ms))
 
     def close(self) -> None:
-        self._socket.close()
+        self.socket.close()
 
 
 def _set_timeout(sock: socket.socket, timeout_s: float) -> None:

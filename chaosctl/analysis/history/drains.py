@@ -1,0 +1,80 @@
+"""Whether real programs *drain*: what became of the requests that were in flight when SIGTERM arrived."""
+
+from typing import NamedTuple
+
+from chaosctl.analysis.history.calls import Call, workload_calls
+from chaosctl.analysis.history.event_types.runner import (
+    Exited,
+    Killed,
+    Ready,
+    RequestFinished,
+    RequestsInFlight,
+    StopRequested,
+)
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.support.units import END_OF_TIME
+
+
+class Drain(NamedTuple):
+    """One clean stop of one node."""
+
+    node: str
+    start_ns: int
+    is_watched: bool
+    """Whether chaosctl could see the requests that the program was working on."""
+    dropped_count: int
+    finished_after_ns: list[int]
+    """For each request in flight that got its response: how long after the signal."""
+
+    @property
+    def in_flight_count(self) -> int:
+        return self.dropped_count + len(self.finished_after_ns)
+
+
+@cached_per_recording
+def drains_of(recording: Recording) -> list[Drain]:
+    """Return the clean stops that have ended, and during which no other node was stopped or killed.
+
+    If nodes stop together, a request may fail for lack of a peer, however well its own node drains.
+    """
+    exit_ns = {(event.node, event.incarnation): event.time for event in events_of(recording, Exited)}
+    stops: list[StopRequested | Killed] = events_of(recording, StopRequested, Killed)
+
+    def end_ns(stop: StopRequested | Killed) -> int:
+        return exit_ns.get((stop.node, stop.incarnation), END_OF_TIME)
+
+    drains = []
+    for stop in events_of(recording, StopRequested):
+        others = (other for other in stops if other.node != stop.node)
+        is_alone = not any(other.time < end_ns(stop) and stop.time < end_ns(other) for other in others)
+        if is_alone and end_ns(stop) != END_OF_TIME:
+            drains.append(_drain(recording, stop))
+    return drains
+
+
+def refused_connection_count(recording: Recording, drain: Drain) -> int:
+    """Return how many operations of the workload failed because they could not connect to the stopped node."""
+    ready_times_ns = (ready.time for ready in events_of(recording, Ready) if ready.node == drain.node)
+    back_ns = next((time_ns for time_ns in ready_times_ns if time_ns > drain.start_ns), END_OF_TIME)
+
+    def is_refused(call: Call) -> bool:
+        met_stop = call.node == drain.node and drain.start_ns <= call.ended_ns and call.invoked.time < back_ns
+        return met_stop and (call.last.no_connection or call.error == "connection-refused")
+
+    return sum(map(is_refused, workload_calls(recording)))
+
+
+def _drain(recording: Recording, stop: StopRequested) -> Drain:
+    def is_of_stop(event: RequestsInFlight | RequestFinished) -> bool:
+        return (event.node, event.incarnation) == (stop.node, stop.incarnation)
+
+    counts = [event.count for event in events_of(recording, RequestsInFlight) if is_of_stop(event)]
+    responses = [event for event in events_of(recording, RequestFinished) if is_of_stop(event)]
+    return Drain(
+        stop.node,
+        stop.time,
+        is_watched=bool(counts),
+        dropped_count=sum(counts) - len(responses),
+        finished_after_ns=[response.after_ns for response in responses if response.after_ns > 0],
+    )
