@@ -4,11 +4,12 @@ By default, a service must return current data, keep it through crashes, and del
 `expect.promise` relaxes one of these demands. With `promise = "eventual"`, a key-value store may return old values for
 a while, so it gets the check "eventual-reads" in place of "linearizable".
 
-The promises "no-fsync", "no-power-safety" and "no-durability" change no checks. They remove some default faults.
+Promises such as "no-fsync" change no checks. They name the stops at which data may be lost. The default plan moves
+those stops behind the final reads, where they test only that the service starts and serves again.
 """
 
 from collections.abc import Collection
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
     "echo": ("echo",),
@@ -28,6 +29,9 @@ DEFAULT_CHECKS: dict[str, tuple[str, ...]] = {
 STALE_READ_CHECKS = frozenset({"linearizable", "counter-current"})
 """The checks that a single stale read fails."""
 
+StopKind = Literal["clean stop", "crash", "power cut"]
+"""The ways to end a program, from the mildest to the hardest."""
+
 
 class Promise(NamedTuple):
     """The behaviour that a promise allows, and the workloads to which it applies."""
@@ -36,15 +40,17 @@ class Promise(NamedTuple):
     workloads: tuple[str, ...] | None = None
     """None if it applies to every workload."""
     is_about_leaders: bool = False
+    loses_data_at: tuple[StopKind, ...] = ()
 
 
 PROMISES = {
     "eventual": Promise("reads may be stale for a while", ("key-value", "g-counter", "g-set")),
     "cache": Promise("keys may vanish at any time", ("key-value",)),
     "at-least-once": Promise("messages may come twice", ("queue",)),
-    "no-fsync": Promise("a power cut may lose data"),
-    "no-power-safety": Promise("a node need not start after a power cut"),
-    "no-durability": Promise("a crash may lose data"),
+    "no-fsync": Promise("a power cut may lose data", loses_data_at=("power cut",)),
+    "no-power-safety": Promise("a node need not start after a power cut", loses_data_at=("power cut",)),
+    "saves-at-stop": Promise("a crash may lose data, but a clean stop saves it", loses_data_at=("crash", "power cut")),
+    "no-durability": Promise("any stop may lose data", loses_data_at=("clean stop", "crash", "power cut")),
     "stale-leader": Promise(
         "an isolated leader may keep its claim, as in Raft without check-quorum", is_about_leaders=True
     ),
@@ -55,6 +61,14 @@ PROMISES = {
 def promises_for(workload: str) -> list[str]:
     """Return the names of the promises that fit a workload."""
     return [name for name, promise in PROMISES.items() if promise.workloads is None or workload in promise.workloads]
+
+
+def why_loss_is_allowed(stop: StopKind, promises: Collection[str]) -> str:
+    """Return a clause that names the promise by which such a stop may lose data, or "" if it must keep the data."""
+    for name in promises:
+        if name in PROMISES and stop in PROMISES[name].loses_data_at:
+            return f'the file says promise = "{name}"'
+    return ""
 
 
 def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:

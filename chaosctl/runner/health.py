@@ -73,6 +73,7 @@ class Health:
         self.last_fault_ns: int | None = None
         """When a fault last began or ended."""
         self._workload = workload
+        self._exhaustible = set(workload.exhaustible)
         self._serving = serving
         self._is_removed = is_removed
         self._is_damaged = is_damaged
@@ -90,6 +91,13 @@ class Health:
         for state in self.routes.values():
             state.answer_count = 0
             state.attempts_without_outcome = 0
+
+    def saw_data_loss(self) -> None:
+        """Note that the system may rightly have lost a release, so that its lock stays held for ever."""
+        self._exhaustible |= self._workload.exclusive
+        for route, successes in self._successes.items():
+            if route.kind in self._workload.exclusive:
+                successes.has_succeeded = False
 
     def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, outcome: Operation) -> None:
         """Note how an operation ended at this node.
@@ -232,7 +240,7 @@ class Health:
         healthy system refuses for ever once the money is used up.
         """
         successes = self._successes_of(route)
-        if outcome.type == "ok" and outcome.f not in self._workload.exhaustible:
+        if outcome.type == "ok" and outcome.f not in self._exhaustible:
             successes.has_succeeded = True
             successes.has_succeeded_since_fault = True
             successes.refusals_since_success = 0

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import (
     Died,
-    LastPowerCut,
+    LastRestart,
     NoInitOk,
     NotRecovered,
     StepEnded,
@@ -51,14 +51,18 @@ def first_tries(recording: Recording) -> set[str]:
     return names
 
 
-def is_after_last_power_cut(recording: Recording, time_ns: int) -> bool:
-    """Return whether a time follows the power cut that comes after the final reads. That one is no recorded fault."""
-    return any(event.time <= time_ns for event in events_of(recording, LastPowerCut))
+def last_restart_before(recording: Recording, time_ns: int) -> LastRestart | None:
+    """Return the latest of the restarts after the final reads that began by this time. They are no recorded faults."""
+    restarts = [event for event in events_of(recording, LastRestart) if event.time <= time_ns]
+    return restarts[-1] if restarts else None
 
 
-def fatal_last_power_cut(recording: Recording) -> LastPowerCut | None:
-    """Return the power cut after the final reads, if the system did not start or serve after it."""
+def fatal_last_restart(recording: Recording) -> LastRestart | None:
+    """Return the restart after the final reads after which the system did not start or serve."""
     troubles: list[Died | NoInitOk | NotRecovered] = events_of(recording, Died, NoInitOk, NotRecovered)
-    if any(is_after_last_power_cut(recording, trouble.time) for trouble in troubles):
-        return events_of(recording, LastPowerCut)[0]
-    return None
+    return last_restart_before(recording, troubles[-1].time) if troubles else None
+
+
+def fatal_last_power_cut(recording: Recording) -> LastRestart | None:
+    restart = fatal_last_restart(recording)
+    return restart if restart and restart.stop == "power cut" else None

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import first_request
-from chaosctl.analysis.history.steps import is_after_last_power_cut
+from chaosctl.analysis.history.steps import last_restart_before
 from chaosctl.analysis.verdict.losses import faults_between, main_losses
 from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator
@@ -78,7 +78,7 @@ def blamed_fault(result: CheckResult, recording: Recording) -> FaultPeriod | Non
 
 def last_fault_before(time_ns: int, recording: Recording) -> FaultPeriod | None:
     """Return the fault that began last before this time, among those that had an effect."""
-    if is_after_last_power_cut(recording, time_ns):
+    if last_restart_before(recording, time_ns):
         return None
     faults = faults_between(recording, 0, time_ns)
     return faults[-1] if faults else None

@@ -20,7 +20,7 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.steps import fatal_last_power_cut
+from chaosctl.analysis.history.steps import fatal_last_restart
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.details.harms import (
@@ -195,8 +195,9 @@ def _why_not_measured(run: StoredRun) -> str:
 
 def fault_row_without_harm(run: StoredRun) -> SummaryRow:
     """Return the fault behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
-    if cut := fatal_last_power_cut(run.recording):
-        return SummaryRow(FAULT, printable(f"a power cut of {abbreviate(list(cut.nodes))} after the final reads"))
+    if restart := fatal_last_restart(run.recording):
+        nodes = abbreviate(list(restart.nodes))
+        return SummaryRow(FAULT, printable(f"a {restart.stop} of {nodes} after the final reads"))
     if causes := distinct_causes(run):
         _harm, cause = causes[0]
         return _fault_row(run.recording, cause)

@@ -1,13 +1,14 @@
 """Finds the promise that excuses the crashes after which all damage of a run began.
 
-Such a promise removes crashes from the faults that chaosctl chooses. "no-durability" lets any crash lose data, and
-"no-fsync" only a power cut. With "no-power-safety", a node need not even start after a power cut.
+Such a promise removes crashes from the faults that chaosctl chooses. "no-durability" lets any stop lose data,
+"saves-at-stop" any but a clean one, and "no-fsync" only a power cut. With "no-power-safety", a
+node need not even start after a power cut.
 """
 
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictDocument
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.steps import fatal_last_power_cut
+from chaosctl.analysis.history.steps import fatal_last_power_cut, recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, last_fault_before
 from chaosctl.analysis.verdict.losses import losses_of
@@ -53,8 +54,26 @@ def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckRes
         crashes.append(cause.row.fault)
     if all(crash.signal == "TERM" for crash in crashes):
         return ""  # Only clean stops did damage. The data has survived each kill, so the design means to keep it.
-    has_only_power_cuts = all(crash.disk == POWER_CUT for crash in crashes)
-    return "no-fsync" if has_only_power_cuts else "no-durability"
+    return _strictest_promise(recording, crashes)
+
+
+def _strictest_promise(recording: Recording, crashes: list[Crash]) -> str:
+    if all(crash.disk == POWER_CUT for crash in crashes):
+        return "no-fsync"
+    return "saves-at-stop" if _has_clean_stop_kept_data(recording) else "no-durability"
+
+
+def _has_clean_stop_kept_data(recording: Recording) -> bool:
+    """Return whether all nodes stopped cleanly after the last kill, and kept the writes since that kill's step."""
+    steps = [step for step in recorded_steps(recording) if step.faults[-1].row.is_crash_start]
+    losses = losses_of(recording)
+    if len(steps) < 2 or not losses:
+        return False
+    previous, stop = steps[-2], steps[-1].faults[-1].row
+    is_clean = isinstance(stop.fault, Crash) and stop.fault.stop_kind == "clean stop"
+    if not is_clean or set(stop.targets) != set(recording.info.nodes):
+        return False
+    return all(loss.write.ended_ns < previous.end.time for loss in losses)
 
 
 def _fault_behind(check: CheckResult, recording: Recording) -> FaultPeriod | None:

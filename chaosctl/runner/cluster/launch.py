@@ -72,6 +72,7 @@ class LaunchConfig(msgspec.Struct, frozen=True):
             database=self.databases.get(node, ""),
             incarnation=member.incarnation,
             finished_steps=sorted(member.finished_steps),
+            may_have_lost_setup=member.may_have_lost_setup,
             armed=list(member.armed),
             watch=member.watch,
             damages=list(member.due_damages),

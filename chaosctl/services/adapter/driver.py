@@ -192,6 +192,14 @@ class SystemDriver:
             return NotReady(f"setup failed: {error}", error.status)
         return None
 
+    def repeat_setup(self) -> bool:
+        """Call `setup` for a node that may have lost it, and return whether that succeeded. It may well be rejected."""
+        try:
+            self._call_with_client(self._idle_own_clients, self.system.setup)
+        except (Refused, Indeterminate):
+            return False
+        return True
+
     def why_not_ready(self) -> NotReady | None:
         """Return why the node is not ready, or None if it is."""
         try:

@@ -2,22 +2,24 @@
 
 Most functions here return a dict from what is left out to the reason, such as:
 
-    {"power-cut": 'the file says promise = "no-fsync"', "partition": "there is only one node"}
+    {"the data after a power cut": 'the file says promise = "no-fsync"', "partition": "there is only one node"}
 
-The plan drops every step whose name, kind of fault or key of a fault, such as `burst`, is among them. A phrase such as
+The plan drops every step that these words name (`PlannedStep.is_among`). A phrase such as
 "faults of db" matches no step: it only tells the report of steps that the plan never had.
 
 A *promise* is a word in `expect.promise`, with which a service guarantees less than usual.
 """
 
 from collections.abc import Collection
+from typing import get_args
 
-from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.experiment.promises import StopKind, why_loss_is_allowed
 from chaosctl.faults import FAULTS
 from chaosctl.faults.node_faults import Crash
 from chaosctl.services.experiment.connections import failover_peers, has_peers, own_clusters, transport_of
 from chaosctl.services.experiment.model import NO_WORKLOAD, ServiceExperiment, ServiceSystem
-from chaosctl.services.experiment.step import is_clean_stop
+from chaosctl.services.experiment.timetable import data_after
+from chaosctl.services.experiment.watched_files import last_stops
 
 # The names of the steps that restart several nodes or cut their power, which not every system must survive.
 CRASH_ALL_STEP = "crash-all"
@@ -28,7 +30,6 @@ POWER_CUT_STEP = "power-cut"
 _ONLY_BETWEEN_SERVICES = "the default faults hit only links between services"
 _NEEDS_STREAMS = 'it needs network = "streams"'
 _LEAVE_OUT = "the file says leave_out = true"
-_NO_DURABILITY = 'the file says promise = "no-durability"'
 
 
 def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
@@ -38,17 +39,15 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
     is_one_node = system.is_single_service and len(system.node_names()) == 1
     has_clients = experiment.workload.kind != NO_WORKLOAD
     only_elects = not has_clients and len(system.services) <= 1
-    # The only data of a service that only elects are its terms. If one node forgets its term, the majority has it.
-    survives_one_crash = "no-durability" not in promises or only_elects
 
     reasons: dict[str, str] = {}
     if is_one_node:
         reasons |= dict.fromkeys(("reset", "delay", "partition", "half-open"), "there is only one node")
-    if not survives_one_crash:
-        reasons["crash"] = _NO_DURABILITY
-    for promise in ("no-fsync", "no-durability"):
-        if promise in promises:
-            reasons |= dict.fromkeys((POWER_CUT_STEP, "hold-syncs"), f'the file says promise = "{promise}"')
+    # The only data of a service that only elects are its terms. If one node forgets its term, the majority has it.
+    stops = ("power cut",) if only_elects else get_args(StopKind)
+    for stop in stops:
+        if why := why_loss_is_allowed(stop, promises):
+            reasons[data_after(stop)] = why
     if not system.is_single_service:
         reasons |= _of_application(experiment)
     if transport_of(experiment) == "packets" and not is_one_node:
@@ -58,7 +57,7 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
         reasons |= _of_forgotten_terms(system, promises)
     elif not has_clients:
         reasons["burst"] = "there are no clients"
-    return reasons | _of_actions(system, survives_one_crash=survives_one_crash)
+    return reasons | _of_actions(system, why_no_upgrade=reasons.get(data_after("clean stop"), ""))
 
 
 def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
@@ -75,7 +74,10 @@ def left_out_of_draw(experiment: ServiceExperiment, *, elects: bool) -> dict[str
 def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> list[str]:
     """Return the kinds of fault that an experiment lacks, except those that `left_out` explains."""
     tried = {fault.kind for fault in experiment.faults}
-    if any(isinstance(fault, Crash) and fault.disk == POWER_CUT for fault in experiment.faults):
+    stops = {fault.stop_kind for fault in experiment.faults if isinstance(fault, Crash)} | set(last_stops(experiment))
+    if "crash" in stops:
+        tried.add("crash")
+    if "power cut" in stops:
         tried.add(POWER_CUT_STEP)
     unlisted = {"stall", "disconnect"}  # They apply only to patterns.
     unlisted |= {"command", "operator"}  # They run what the user declares.
@@ -84,7 +86,7 @@ def missing_kinds(experiment: ServiceExperiment, left_out: Collection[str]) -> l
         unlisted.add("status")
     kinds = [kind for kind in (*FAULTS, POWER_CUT_STEP) if kind not in {*tried, *left_out, *unlisted}]
     kinds += ["slow disks", "disk errors", "damaged files"]
-    if not any(map(is_clean_stop, experiment.faults)):
+    if "clean stop" not in stops:
         kinds.append("SIGTERM")
     return kinds
 
@@ -123,17 +125,20 @@ def _of_forgotten_terms(system: ServiceSystem, promises: Collection[str]) -> dic
     """Return the steps that restart several nodes, if those nodes would forget their terms."""
     all_settings = [system.environment, *(table.templates() for table in system.services.values())]
     gets_data_folder = "{data}" in str(all_settings)
-    if system.has_terms and not gets_data_folder:
-        why = "the nodes get no {data} folder in which to keep their terms"
-    elif "no-durability" in promises:
-        why = _NO_DURABILITY
-    else:
-        return {}
-    stops = [f"stop-{node}" for node in system.node_names()]
-    return dict.fromkeys((RESTART_IN_PARTITION_STEP, "miss-election", CRASH_ALL_STEP, POWER_CUT_STEP, *stops), why)
+    steps_by_stop: dict[StopKind, list[str]] = {
+        "crash": [RESTART_IN_PARTITION_STEP, "miss-election", CRASH_ALL_STEP, POWER_CUT_STEP],
+        "clean stop": [f"stop-{node}" for node in system.node_names()],
+    }
+    reasons: dict[str, str] = {}
+    for stop, steps in steps_by_stop.items():
+        if system.has_terms and not gets_data_folder:
+            reasons |= dict.fromkeys(steps, "the nodes get no {data} folder in which to keep their terms")
+        elif why := why_loss_is_allowed(stop, promises):
+            reasons |= dict.fromkeys(steps, why)
+    return reasons
 
 
-def _of_actions(system: ServiceSystem, *, survives_one_crash: bool) -> dict[str, str]:
+def _of_actions(system: ServiceSystem, *, why_no_upgrade: str) -> dict[str, str]:
     """Return the steps of the actions that the plan must not do, each with the reason."""
     if not any(service.actions for service in system.services.values()):
         return {"operator": "the file declares no `actions`"}
@@ -144,8 +149,8 @@ def _of_actions(system: ServiceSystem, *, survives_one_crash: bool) -> dict[str,
                 why = "the file says stub = true"
             elif action.leave_out or service.leave_out:
                 why = _LEAVE_OUT
-            elif action.start and not survives_one_crash:  # An upgrade restarts the node.
-                why = _NO_DURABILITY
+            elif action.start and why_no_upgrade:  # An upgrade restarts the node.
+                why = why_no_upgrade
             else:
                 continue
             label = system.action_label(name, action_name)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from chaosctl.experiment.fault_table import ONE_LEADER
+from chaosctl.experiment.promises import StopKind
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay
@@ -41,9 +42,16 @@ class PlannedStep(NamedTuple):
         return isinstance(self.fault, Crash) or bool(self.during and self.during.crashes)
 
     def is_among(self, words: Collection[str]) -> bool:
-        """Return whether the words name this fault, its kind, or one of its keys such as `burst`."""
+        """Return whether the words name this fault, its kind, one of its keys such as `burst`, or what it tests."""
+        if isinstance(self.fault, Crash) and data_after(self.fault.stop_kind) in words:
+            return True
         is_named = any(word in words for word in (self.name, self.fault.kind, *self.fault.model_fields_set))
         return is_named or bool(self.during and self.during.is_among(words))
+
+
+def data_after(stop: StopKind) -> str:
+    """Return what the steps with such a stop test, in the words of the list "Not tried"."""
+    return f"the data after a {stop}"
 
 
 def schedule(steps: Sequence[PlannedStep], stretch: float, *, elects: bool = False) -> list[Fault]:

@@ -1,5 +1,8 @@
-"""The services whose handling of files chaosctl can test, with crash points or with a last power cut."""
+"""The services whose handling of files chaosctl can test, with crash points or with last restarts."""
 
+from typing import get_args
+
+from chaosctl.experiment.promises import StopKind, why_loss_is_allowed
 from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
 
 
@@ -16,30 +19,26 @@ def watched_services(system: ServiceSystem) -> list[str]:
 
 def why_no_crash_points(experiment: ServiceExperiment) -> str:
     """Return why `explore` cannot crash this system at the steps of its file handling, or "" if it can."""
-    if "no-durability" in experiment.expect.promises:
-        return 'the file says promise = "no-durability"'
+    why_forgetful = why_loss_is_allowed("crash", experiment.expect.promises)
+    if why_forgetful and len(experiment.system.node_names()) > 1:
+        return why_forgetful  # Peers may rightly reject a node that returns without its data.
     if experiment.has_own_requests or not watched_services(experiment.system):
         return "chaosctl sees only the files of a service that it starts outside a container"
     return ""
 
 
-def nodes_of_last_power_cut(experiment: ServiceExperiment) -> list[str]:
-    """Return the nodes whose power is cut after the final reads.
+def last_stops(experiment: ServiceExperiment) -> list[StopKind]:
+    """Return the stops that the `watched_services` get after the final reads: those that may lose data by a promise.
 
-    A service with the promise "no-fsync" may lose recent writes, so the default plan spares it the usual power cuts.
-    But it must still be able to start after a power cut. We test that at the very end, when no check sees the loss.
-    The promise "no-power-safety" waives even that start. Only the default plan has this test, and not a run with the
-    user's own faults, with drawn faults, or with crash points.
+    "no-power-safety" waives even the start after a power cut. Only the default plan has these stops, and not a run with
+    the user's own faults, with drawn faults, or with crash points.
     """
     promises = experiment.expect.promises
-    system = experiment.system
     is_planned = any(fault.adaptive for fault in experiment.faults)
     is_search = experiment.generated.drawn_faults or experiment.has_file_point
-    if "no-fsync" not in promises or "no-power-safety" in promises or not is_planned or is_search:
+    if not is_planned or is_search or not watched_services(experiment.system):
         return []
-    if why_no_crash_points(experiment):  # Then chaosctl has no disks, or the program keeps nothing on them.
-        return []
-    nodes: list[str] = []
-    for name in watched_services(system):
-        nodes += system.replicas()[name]
-    return nodes
+    stops = [stop for stop in get_args(StopKind) if why_loss_is_allowed(stop, promises)]
+    if "no-power-safety" in promises or experiment.has_own_requests:  # An application gets no disks of its own.
+        return [stop for stop in stops if stop != "power cut"]
+    return stops

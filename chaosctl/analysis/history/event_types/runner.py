@@ -9,6 +9,7 @@ from typing import Literal, Self
 import msgspec
 
 from chaosctl.analysis.history.event_types import RecordedEvent
+from chaosctl.experiment.promises import StopKind
 from chaosctl.node.file_points import FileStep
 from chaosctl.node.host import Damage
 from chaosctl.node.messages import RUNNER
@@ -275,9 +276,10 @@ class StepRepeated(RunnerEvent):
     """The names of the faults of the first try."""
 
 
-class LastPowerCut(RunnerEvent):
-    """After the final reads of a service that promises "no-fsync", these nodes lost power, and must serve again."""
+class LastRestart(RunnerEvent):
+    """After the final reads, these nodes got a stop that may lose data by their promise. They must serve again."""
 
+    stop: StopKind
     nodes: tuple[str, ...]
 
 
