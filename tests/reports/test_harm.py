@@ -116,6 +116,33 @@ def test_a_promise_is_advised_only_if_it_would_make_the_run_right(judged, operat
     assert not promise or f'promise = "{promise}" in [expect].' in reasons(run)
 
 
+@pytest.mark.parametrize(("kept", "promise"), [(3, "saves-at-stop"), (1, "no-durability")])
+def test_saving_at_a_stop_is_advised_only_if_a_clean_stop_has_kept_the_data(judged, kept, promise):
+    builder = history(service(), f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; end n1 r1; end n2 r1")
+    builder.call(50, 5, f="write", value=[1, 1]).call(7000, 5, f="write", value=[1, 3]).call(9000, 5, value=[1, kept])
+    for number, node in enumerate(NODES):
+        builder.call(FINAL_MS + 1000 + 10 * number, 5, node=node, value=[1, kept], final=True)
+    for name, at_ms, keys in (("crash-all", 4000, {}), ("stop-all", 8000, {"signal": "TERM"})):
+        builder.fault(at_ms, at_ms + 200, name=name, targets=list(NODES), keys=keys)
+        builder.event(at_ms + 2000, "runner", "step_ended", "runner", fault=name, has_recovered=True)
+    assert f'promise = "{promise}"' in reasons(judged(builder))
+
+
+@pytest.mark.parametrize(
+    ("operations", "promise", "crash_keys", "verdict"),
+    [
+        (LOST_IN_CRASH, "no-durability", {"signal": "TERM"}, "unknown"),
+        (LOST_IN_CRASH, "saves-at-stop", {}, "unknown"),
+        (LOST_IN_CRASH, "saves-at-stop", {"signal": "TERM"}, "fail"),
+        (LOST_IN_CRASH, "no-fsync", {}, "fail"),
+        (LOST_IN_PARTITION, "no-durability", {}, "fail"),
+    ],
+)
+def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, promise, crash_keys, verdict):
+    builder = with_faults(history(service(promises=(promise,)), operations), **crash_keys)
+    assert judged(builder, is_default_plan=False).verdict.verdict == verdict
+
+
 def test_no_promise_is_advised_against_a_fault_of_the_file(judged):
     run = judged(with_faults(history(service(), LOST_IN_CRASH)), is_default_plan=False)
     assert run.verdict.verdict == "fail"

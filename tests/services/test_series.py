@@ -167,7 +167,7 @@ def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has
 
 @pytest.mark.thorough
 @pytest.mark.processes
-def test_a_service_that_promises_no_durability_gets_no_crash_points(run_for):
+def test_a_cluster_that_promises_no_durability_gets_no_crash_points(run_for):
     result, runs = run_for("--set expect.promise=no-durability", has_seccomp=True)
     assert len(runs.plans) == 1
     assert "Not tried: crash points (the file says promise" in result.stdout

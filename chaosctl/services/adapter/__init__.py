@@ -6,6 +6,7 @@ Start with `adapter.py`, its main loop. The runner tells it what to run through 
     call_dispatcher.py    passes their system calls to that guard, and to the faults of disks and clocks
     file_damage.py        truncates, flips a bit in, or removes one of their files after a crash
     file_watcher.py       sees each step that they take in their files, and stops them at a crash point
+    in_flight.py          sends them SIGTERM amid requests, and sees which of those they finish
     driver.py             calls a `System` for each operation, on the threads of workers.py
     program.py            is that `System` for the user's program, and http/ sends its requests
 

@@ -254,8 +254,8 @@ def test_setup_forms_a_cluster_whose_replicas_go_stale(run_example):
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", ["drops", "drains"])
 def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_example, name):
-    operations = run_example(f"rolling-restart/{name}.toml").recording.operations
-    assert any(row.type == "info" for row in operations) == (name == "drops")
+    metrics = run_example(f"rolling-restart/{name}.toml").metrics
+    assert (metrics.value("dropped-requests") > 0) == (name == "drops")
 
 
 @pytest.mark.thorough

@@ -1,0 +1,48 @@
+"""The report and the metric tell the requests that a clean stop has dropped from the connections that it refused."""
+
+import pytest
+
+from chaosctl.analysis.history.downtimes import own_exits
+from chaosctl.reports.summary.stops import drain_rows
+from tests.analysis.metrics.run_builder import MS, RunBuilder
+
+
+def stopped(in_flight, finished_ms=()):
+    """Return a run in which n1 gets SIGTERM at 1 s, and exits at 3 s, long after the end of the fault."""
+    run = RunBuilder(2, pattern="", subject_kind="service", workload="echo", leader_event=None)
+    run.fault(1000, 1200, targets=["n1"], keys={"signal": "TERM"}).event(1000, "n1", "stop_requested", "runner")
+    if in_flight is not None:
+        run.event(1001, "n1", "requests_in_flight", "runner", count=in_flight)
+    for after_ms in finished_ms:
+        run.event(1001 + after_ms, "n1", "request_finished", "runner", after_ns=after_ms * MS)
+    return run.event(3000, "n1", "exited", "runner").event(4000, "n1", "ready", "runner", incarnation=1)
+
+
+@pytest.mark.parametrize(
+    ("in_flight", "finished_ms", "dropped", "text"),
+    [
+        (3, [20], 2, "dropped 2 of 3 requests"),
+        (2, [20, 300], 0, "2 requests in flight finished within 300 ms"),
+        (1, [0], None, "no request was caught"),  # Its response may have come before the signal.
+        (0, [], None, "no request was caught"),
+        (None, [], None, "cannot see"),
+    ],
+)
+def test_only_requests_in_flight_show_whether_a_program_drains(in_flight, finished_ms, dropped, text):
+    run = stopped(in_flight, finished_ms)
+    run.call(2000, 1, "fail:temporarily-unavailable", no_connection=True).call(3500, 1, "fail:connection-refused")
+    run.call(5000, 1, "fail:connection-refused")  # After the restart.
+    (row,) = drain_rows(run.recording)
+    assert text in row.value
+    assert row.note == "2 new connections refused"
+    measured = run.metric("dropped-requests")
+    assert (measured.value if measured else None) == dropped
+
+
+@pytest.mark.parametrize("event", ["killed", "stop_requested"])
+def test_a_node_need_not_drain_while_its_peer_stops(event):
+    assert stopped(3).event(1000, "n2", event, "runner").metric("dropped-requests") is None
+
+
+def test_a_slow_clean_stop_is_no_exit_of_the_nodes_own():
+    assert own_exits(stopped(0).recording) == []
