@@ -19,6 +19,7 @@ from statistics import median
 
 from msgspec.structs import replace
 
+from chaosctl.analysis import metrics
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, Sensitivity
 from chaosctl.search.baseline_real import RUN_COUNT, BaselineRun, ClientLoss, LossKey
 from chaosctl.search.statistics import failure_rate_interval, rank_sum_p_value
@@ -26,9 +27,8 @@ from chaosctl.search.statistics import failure_rate_interval, rank_sum_p_value
 DEFAULT_TOLERANCE = 0.15
 """How much a median may grow, as a fraction of the saved one. It is half of the 30 % that a job should detect."""
 
-MIN_DOWNTIME_GROWTH_S = 0.1
-MIN_FAILURE_GROWTH = 0.0025
-"""Smaller changes are tolerated even if the saved loss is 0."""
+MIN_GROWTH = {"downtime": 0.1, "availability": 0.0025, "dropped-requests": 0.5}
+"""By metric, in its unit. Smaller changes are tolerated even if the saved loss is 0."""
 
 DETECTED_FAILURE_RATIO = 0.02
 """The ratio of failed requests that a job should detect."""
@@ -69,7 +69,7 @@ def why_unusable(runs: Sequence[BaselineRun], tolerance: float | None) -> str:
         if downtime.noise > 2 * downtime.tolerated_growth:
             low_s, high_s = downtime.spread
             return f"the machine was overloaded, and downtime varied from {low_s:.2f} s to {high_s:.2f} s. {advice}"
-    hidden_ratio = min((each.limit - each.values[0] for each in references if not each.is_downtime), default=0)
+    hidden_ratio = min((each.limit - each.values[0] for each in references if each.is_ratio), default=0)
     if hidden_ratio > DETECTED_FAILURE_RATIO:
         return f"the machine was overloaded, and {100 * hidden_ratio:.0f} % more errors would go unnoticed. {advice}"
     return ""
@@ -132,7 +132,7 @@ def sensitivity_of(saved: Sequence[BaselineRun], now: Sequence[BaselineRun], tol
     """Return the smallest regressions that a comparison with these saved runs detects in about nine jobs of ten."""
     references = _references(saved, tolerance)
     downtimes_s = [each.visible_growth for each in references if each.is_downtime]
-    ratios = [each.visible_growth for each in references if not each.is_downtime]
+    ratios = [each.visible_growth for each in references if each.is_ratio]
     is_faster_now = bool(now) and _slowness(now, saved) > MAX_SLOWNESS
     return Sensitivity(
         downtime_s=max(downtimes_s, default=None),  # It holds for whichever fault gets worse.
@@ -161,13 +161,16 @@ class _Reference:
         return self.key.metric == "downtime"
 
     @property
+    def is_ratio(self) -> bool:
+        return self.key.metric == "availability"
+
+    @property
     def values(self) -> list[float]:
         return sorted(loss.value for loss in self.losses)
 
     @property
     def tolerated_growth(self) -> float:
-        min_growth = MIN_DOWNTIME_GROWTH_S if self.is_downtime else MIN_FAILURE_GROWTH
-        return max(median(self.values) * self.tolerance, min_growth)
+        return max(median(self.values) * self.tolerance, MIN_GROWTH[self.key.metric])
 
     @property
     def noise(self) -> float:
@@ -188,7 +191,7 @@ class _Reference:
     def visible_growth(self) -> float:
         """The growth that takes even the best saved run beyond the limit, and beyond all other saved runs."""
         highest = max(self.limit, self.values[-1])
-        if not self.is_downtime:  # Errors are random, so a run may have fewer than their rate suggests.
+        if self.is_ratio:  # Errors are random, so a run may have fewer than their rate suggests.
             requests = min(loss.requests for loss in self.losses)
             _, highest = failure_rate_interval(min(requests, floor(highest * requests)), requests)
         return highest - self.values[0]
@@ -212,7 +215,7 @@ class _Reference:
             seed=now[0].seed,
             before=self._as_metric(median(self.values)),
             now=self._as_metric(median(loss.value for loss in _losses(now, self.key))),
-            unit="s" if self.is_downtime else "share",
+            unit=metrics.load(self.key.metric).unit,
         )
 
     def _limit_with(self, part_of_tolerance: float) -> float:
@@ -221,7 +224,7 @@ class _Reference:
         return max(usual + part_of_tolerance * self.tolerated_growth, upper_bound, self.values[-2])
 
     def _as_metric(self, loss: float) -> float:
-        return loss if self.is_downtime else 1 - loss
+        return 1 - loss if self.is_ratio else loss
 
 
 def _references(saved: Sequence[BaselineRun], tolerance: float | None) -> list[_Reference]:

@@ -4,6 +4,8 @@ import pytest
 
 from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.reports.summary.stops import drain_rows
+from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
+from chaosctl.search.baseline_real import measure
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 
@@ -42,6 +44,11 @@ def test_only_requests_in_flight_show_whether_a_program_drains(in_flight, finish
 @pytest.mark.parametrize("event", ["killed", "stop_requested"])
 def test_a_node_need_not_drain_while_its_peer_stops(event):
     assert stopped(3).event(1000, "n2", event, "runner").metric("dropped-requests") is None
+
+
+def test_a_baseline_keeps_the_dropped_requests():
+    losses = measure(stopped(3, [20]).recording, seed=1, cpu=CpuSpeed(100, 2, 1), fsync_s=0).losses
+    assert [loss.value for loss in losses if loss.key.metric == "dropped-requests"] == [2]
 
 
 def test_a_slow_clean_stop_is_no_exit_of_the_nodes_own():

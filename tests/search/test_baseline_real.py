@@ -34,6 +34,7 @@ class Service:
     work_s: float = 0
     restart_s: float = 0
     error_rate: float = 0
+    dropped: int = 0
     fault_count: int = 0
     slowness: float = 1
     cpu_share: float = 1
@@ -56,6 +57,7 @@ class Service:
         losses.append(
             ClientLoss(key=LossKey("availability", WITHOUT_FAULTS), value=ratio, if_idle=ratio, requests=requests)
         )
+        losses.append(ClientLoss(key=LossKey("dropped-requests"), value=self.dropped, if_idle=self.dropped))
         cpu = CpuSpeed(random.gauss(100, self.cpu_jitter) / self.slowness, self.cores, self.cpu_share)
         return BaselineRun(seed=0, cpu=cpu, fsync_s=self.fsync_s, is_disturbed=self.is_disturbed, losses=losses)
 
@@ -86,6 +88,7 @@ def test_unchanged_code_passes_19_of_20_jobs(service):
         (Service(timer_s=0, restart_s=1), {"restart_s": 1.3}),
         (Service(timer_s=0, restart_s=1, cpu_jitter=12), {"restart_s": 1.3}),
         (Service(), {"error_rate": 0.02}),
+        (Service(), {"dropped": 1}),
         (Service(cpu_share=0.5), {"timer_s": 1.05}),
     ],
 )
