@@ -74,6 +74,8 @@ class Role(Generic[OptionsT_co]):
     An empty tuple allows any value. In `{"promote": {}, "move": {"to": ()}}`, `promote` takes no argument, and `move`
     takes `to` with any value. An experiment with any other command or argument is rejected.
     """
+    handover_commands: ClassVar[tuple[str, ...]] = ()
+    """The `operator_commands` that should make their target the leader, so that reports can say if one has failed."""
     violates: ClassVar[str] = ""
     """For a broken variant, a subclass with one deliberate bug: the check that must find this bug."""
     companion_variants: ClassVar[tuple[type["Role"], ...]] = ()

@@ -13,7 +13,7 @@ and if that still leaves too many, the rare ones are merged.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -22,6 +22,7 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import PhaseName
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.spans import Span, overlapping_spans
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
 from chaosctl.support.text import shorten
 
@@ -70,13 +71,18 @@ class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_un
     """Whether the experiment file leaves that value to chaosctl."""
 
 
-def unserved_reasons(recording: Recording, phase: PhaseName) -> list[UnservedReason]:
-    """Return the reasons in a phase, the most costly first. Their shares and its availability add up to 1."""
+def unserved_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Span] = ()) -> list[UnservedReason]:
+    """Return the reasons in a phase, the most costly first. Their shares and its availability add up to 1.
+
+    With `outside`, which has merged spans, the operations that were in flight during one of them are left out.
+    """
     selection = Slice(phase)
     samples = demand_of(recording).by_slice.get(selection, [])
     groups: defaultdict[_Key, list[Sample]] = defaultdict(list)
     for sample in samples:
-        if not sample.is_available(selection):
+        if sample.is_available(selection):
+            continue
+        if not overlapping_spans(outside, (sample.call.due_ns, sample.call.ended_ns)):
             groups[_key_of(sample.call, recording.info)].append(sample)
 
     due_weight = _weight(samples)

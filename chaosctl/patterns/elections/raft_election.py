@@ -391,6 +391,7 @@ class Voter(Role["VoterOptions"]):
         self.leader = None
 
     operator_commands = {"stand": {}}
+    handover_commands = ("stand",)
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `stand` starts an election at once (thesis, 3.10)."""

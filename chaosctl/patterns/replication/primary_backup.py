@@ -348,6 +348,7 @@ class Server(Role["PrimaryBackupOptions"]):
     # Changing the view: one copy goes on alone, and the other joins it again.
 
     operator_commands = {"promote": {}}
+    handover_commands = ("promote",)
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` lets the backup go on alone. It then refuses the old primary."""

@@ -13,8 +13,12 @@ from math import isclose
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName
+from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
+from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.analysis.metrics.unserved import UnservedReason, unserved_reasons
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import Bandwidth, Delay
+from chaosctl.faults.node_faults import Disk
 from chaosctl.support.text import printable
 
 NOTABLE_SHARE = 0.005
@@ -48,13 +52,21 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
 
 
 def costly_default(run: StoredRun) -> str:
-    """Return a clause if the main reason for unserved operations is a timeout left at its default. Otherwise ""."""
-    for main, *_ in reasons_by_phase(run).values():
-        # Without a rate, availability is a share of time, so even a few long waits can decide it.
-        is_notable = main.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
-        if main.kind == "timer" and main.is_default and is_notable and main.share >= NOTABLE_SHARE:
-            length = _duration(main.option_seconds or main.seconds or 0)
-            return f"{main.operations} operations hit the default {printable(main.option)}, {length}"
+    """Return a clause if operations mainly failed at a default timeout, and a longer one could have helped. Else "".
+
+    Waiting helps if the response is only late. It does not help while a fault keeps the response from coming at all.
+    """
+    faults = Phases.of(run.recording).faults
+    blocked = merge_spans((each.start_ns, each.end_ns) for each in faults if _may_prevent_responses(each.row.fault))
+    for phase, (main, *_) in reasons_by_phase(run).items():
+        if main.kind != "timer" or not main.is_default:
+            continue
+        for late in unserved_reasons(run.recording, phase, outside=blocked):
+            # Without a rate, availability is a share of time, so even a few long waits can decide it.
+            is_frequent = late.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
+            if late.option == main.option and is_frequent and late.share >= NOTABLE_SHARE:
+                length = _duration(late.option_seconds or late.seconds or 0)
+                return f"{late.operations} operations hit the default {printable(late.option)}, {length}"
     return ""
 
 
@@ -72,6 +84,15 @@ def unserved_tables(run: StoredRun) -> list[UnservedTable]:
         title = f"Unserved during faults: {amount} then" if phase == FAULTS else f"Unserved: {amount}"
         tables.append(UnservedTable(title, rows))
     return tables
+
+
+def _may_prevent_responses(fault: Fault) -> bool:
+    """Return False for the faults that are known only to slow a system down, or to disturb no response."""
+    if isinstance(fault, Delay):
+        return fault.amount is None and fault.latency is None  # It holds the messages back.
+    if isinstance(fault, Disk):
+        return fault.mode != "slow"
+    return not (isinstance(fault, Bandwidth) or fault.is_instant)
 
 
 def _without_shares(rows: list[tuple[str, str, str]]) -> set[tuple[str, str]]:

@@ -10,29 +10,37 @@ from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.history.choices import was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.timeline.outages import longest_outage
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import abbreviate
 
 
-def why_no_takeover(run: StoredRun) -> Iterator[str]:
-    """Yield a sentence if the system was down because no node could replace its leader."""
-    downtime = overall_value(run, "downtime")
-    if downtime is None or not downtime.value:
+def why_no_takeover(recording: Recording) -> Iterator[str]:
+    """Yield a sentence if the longest outage happened because no node could replace the leader."""
+    outage = longest_outage(recording)
+    if outage is None:
         return
-    info = run.recording.info
-    for fault in Phases.of(run.recording).faults:
-        leader = _unreplaced_leader(run.recording, fault)
+    faults = Phases.of(recording).faults
+    for fault in faults:
+        if fault.end_ns <= outage.start_ns or outage.end_ns <= fault.start_ns:
+            continue
+        leader = _unreplaced_leader(recording, fault)
         if not leader:
             continue
-        reason = info.membership.why_no_takeover or _why_no_election(run.recording, fault, leader)
-        if reason:
+        reason = recording.info.membership.why_no_takeover or _why_no_election(recording, fault, leader)
+        if not reason:
+            continue
+        leaders = {term.node for term in terms_of(recording) if term.end_ns >= faults[0].start_ns}
+        if leaders == {leader}:
             yield f"No node took over from {leader}. {reason}"
-            return
+        else:  # The timeline shows a failover at another time.
+            span = f"from {time_text(fault.start_ns)} to {time_text(fault.end_ns)}"
+            yield f"{leader} could not be replaced {span}. {reason}"
+        return
 
 
 def faults_after_the_decision(recording: Recording) -> Iterator[str]:
@@ -54,9 +62,9 @@ def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
     leader = leaders.pop()
     if not fault.row.cuts:  # The fault cuts no links, so it silences just its targets, as a crash does.
         return leader if leader in fault.row.targets else ""
-    reached = _reached_by(leader, recording.info.nodes, fault)
-    reaches_majority = 2 * len(reached) > len(recording.info.nodes)
-    return "" if reaches_majority else leader
+    running = set(recording.info.nodes) - nodes_down_at(recording, fault.start_ns)
+    keeps_quorum = quorum_at(recording, fault.start_ns).is_met_by(_reached_by(leader, running, fault))
+    return "" if keeps_quorum else leader
 
 
 def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:

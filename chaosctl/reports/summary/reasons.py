@@ -10,11 +10,13 @@ from collections.abc import Iterator
 from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.handovers import failed_handovers
 from chaosctl.analysis.history.leadership import overlaps_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
+from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.details.file_calls import file_call_sentences
 from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.details.loss_sentence import loss_sentence
@@ -29,6 +31,7 @@ from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     format_limits,
     join_nonempty,
+    time_text,
 )
 from chaosctl.support.text import plural
 
@@ -54,7 +57,9 @@ def reasons_of(run: StoredRun) -> Iterator[str]:
         yield from _why_failed(run, verdict, list(failed))
     elif verdict.verdict == "unknown":
         yield from _why_unknown(verdict)
-    yield from why_no_takeover(run)
+    yield from why_no_takeover(run.recording)
+    if not failed:  # They would distract from the incident of a failed check, and the list of facts has them too.
+        yield from _failed_handovers(run.recording)
     yield from likely_causes(run)
 
 
@@ -130,6 +135,15 @@ def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterat
     elif verdict.verdict == "fail" and not_failed:
         name = not_failed[0]
         yield f"{name} should have failed too: {verdict.checks[name].why}"
+
+
+def _failed_handovers(recording: Recording) -> Iterator[str]:
+    handovers = failed_handovers(recording)
+    for time_ns, command, nodes in handovers[:MAX_REASONS]:
+        outcome = f'{name_nodes(nodes)} did not take over after the command "{command}"'
+        yield f"The handover at {time_text(time_ns)} failed: {outcome}."
+    if more := len(handovers[MAX_REASONS:]):
+        yield f"{more} more {plural(more, 'handover')} failed."
 
 
 def _why_fixed(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:

@@ -19,6 +19,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, fatal_last_power_cut, recorded_steps
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.details.harms import blamed_faults
 from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
@@ -29,13 +30,13 @@ def deployment_rows(run: StoredRun) -> list[SummaryRow]:
     """Return what it cost the clients that nodes were stopped cleanly, one at a time."""
     spans = []
     nodes = set()
-    fault_names = set()
+    nodes_by_fault: dict[str, set[str]] = {}
     for step, _stop in _clean_stops(run.recording):
         fault = step.faults[0]
         if len(fault.row.targets) == 1:
             spans.append((fault.start_ns, step.end.time))
             nodes.add(fault.row.targets[0])
-            fault_names.add(step.end.fault)
+            nodes_by_fault.setdefault(step.end.fault, set()).update(fault.row.targets)
 
     calls = []
     for call in workload_calls(run.recording):
@@ -45,11 +46,13 @@ def deployment_rows(run: StoredRun) -> list[SummaryRow]:
         return []
 
     failed_count = sum(not call.is_in_time for call in calls)
-    downtimes = [value for value in run.metrics.values_of("downtime") if value.fault in fault_names]
+    downtimes = [value for value in run.metrics.values_of("downtime") if value.fault in nodes_by_fault]
     note = ""
     if downtimes:
         longest = max(downtimes, key=lambda downtime: downtime.value or 0)
         note = "downtime " + number_text(run, "downtime", longest)
+        if longest.value and len(nodes) > 1:
+            note += f" at the restart of {name_nodes(sorted(nodes_by_fault[longest.fault]))}"
     restart = "a rolling restart" if len(nodes) > 1 else "a clean restart"
     return [SummaryRow("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
 

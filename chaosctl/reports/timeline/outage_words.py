@@ -26,6 +26,7 @@ from chaosctl.reports.timeline.outages import (
     longest_outage,
     outages_of_some_clients,
 )
+from chaosctl.reports.wording.fault_text import occurrence_name
 from chaosctl.reports.wording.formatting import format_measured
 from chaosctl.support.units import NS_PER_S
 
@@ -42,7 +43,7 @@ def longest_outage_phrase(recording: Recording) -> str:
         words.append("for the majority" if has_majority else "for the side that went on")
     fault = fault_behind_downtime(recording)
     if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.setup.is_stepwise):
-        words.append(f"after {fault.row.name}")
+        words.append(f"after {occurrence_name(fault, demand_of(recording).phases.faults)}")
     return " ".join(words)
 
 

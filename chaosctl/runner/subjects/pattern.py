@@ -7,6 +7,7 @@ the answers that the runner needs. `Subject` documents the methods.
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -319,6 +320,7 @@ class PatternSubject(Subject):
                 event_cells={name: dict(event.cells) for name, event in events.items() if event.cells},
                 nodes_with_variables=tuple(node for node in self.nodes if node in with_variables),
                 milestones=tuple(name for name, event in events.items() if event.is_milestone),
+                handover_commands=tuple(chain.from_iterable(role.handover_commands for role in roles)),
                 key_messages=key_messages,
                 key_events=key_events,
                 work_fields=pattern.work_fields,

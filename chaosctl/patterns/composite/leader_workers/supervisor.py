@@ -190,6 +190,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         return self.options.standby != "none" and self.options.switch != "manual"
 
     operator_commands = {"promote": {}}
+    handover_commands = ("promote",)
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` makes a standby lead."""

@@ -1,0 +1,68 @@
+"""What a report gives as an explanation agrees with the timeline of its run."""
+
+import pytest
+
+from chaosctl.reports.details.unserved import costly_default, reasons_by_phase
+from chaosctl.reports.summary.summary import summary_of
+
+pytestmark = pytest.mark.thorough
+
+N1_STANDS = 'kind = "operator", command = "stand", target = "n1", at = "0.3s"'
+N3_STANDS = 'kind = "operator", command = "stand", target = "n3", at = "1s"'
+
+
+def experiment(system, *faults, duration="2s"):
+    tables = ", ".join(f"{{ {fault} }}" for fault in faults)
+    settings = f'name = "x"\nseed = 3\nduration = "{duration}"\nworkload.rate = 30'
+    return f"{settings}\nsystem = {{ {system} }}\nfaults = [{tables}]"
+
+
+@pytest.mark.parametrize(
+    ("fault", "has_failed"),
+    [
+        ('kind = "crash", target = "n3", at = "1.002s", restart_after = "0.5s"', True),
+        ('kind = "partition", groups = [["n3"], ["rest"]], at = "0.8s", duration = "0.8s"', True),
+        ('kind = "crash", target = "n3", at = "1.2s", restart_after = "0.5s"', False),
+    ],
+)
+def test_only_a_failed_handover_is_reported(simulated, fault, has_failed):
+    summary = summary_of(simulated(experiment('pattern = "raft", nodes = 3', N1_STANDS, N3_STANDS, fault)))
+    sentence = 'The handover at 1.000 s failed: n3 did not take over after the command "stand".'
+    assert summary.reasons == ([sentence] if has_failed else [])
+
+
+def test_no_failover_is_missed_while_the_leader_keeps_its_quorum(simulated):
+    everyone = '["n1", "n2", "n3", "n4", "n5"]'
+    roles = f'acceptor = ["n1", "n2", "n3"], proposer = {everyone}, store = {everyone}'
+    partition = 'kind = "partition", groups = [["n1", "n2"], ["rest"]], at = "0.8s", duration = "0.8s"'
+    summary = summary_of(simulated(experiment(f'pattern = "multi-paxos", nodes = 5, roles = {{ {roles} }}', partition)))
+    assert "n2 (leader)" in summary.sentence
+    assert not summary.reasons
+
+
+def test_a_late_failover_is_not_denied(simulated):
+    crash = 'kind = "crash", target = "n1", at = "0.5s", restart_after = "0.5s"'
+    promotion = 'kind = "operator", command = "promote", target = "n2", at = "1.5s"'
+    [reason] = summary_of(simulated(experiment('pattern = "primary-backup"', crash, promotion))).reasons
+    assert reason.startswith("n1 could not be replaced from 0.500 s to 1.000 s.")
+
+
+def test_rolling_restart_names_the_node_whose_restart_caused_the_downtime(simulated):
+    n2_stands = N1_STANDS.replace("n1", "n2")
+    rolling = 'kind = "crash", target = "each", at = "0.5s", every = "0.6s", restart_after = "0.3s"'
+    run = simulated(experiment('pattern = "raft", nodes = 3', n2_stands, rolling, duration="2.3s"))
+    assert "after crash on n2 at 1.100 s" in summary_of(run).downtime.value
+
+
+def test_default_timeout_is_not_blamed_for_a_partition(simulated):
+    partition = 'kind = "partition", groups = [["n3"], ["rest"]], at = "0.5s", duration = "2s"'
+    run = simulated(experiment('pattern = "raft", nodes = 3', partition, duration="3s") + "\nworkload.pinned = true")
+    assert reasons_by_phase(run)["all"][0].option == "request_timeout"
+    assert not costly_default(run)
+
+
+def test_a_fault_is_listed_after_the_event_that_triggers_it(simulated):
+    crash = 'kind = "crash", target = "leader", when = { event = "became_leader" }, restart_after = "0.3s"'
+    facts = summary_of(simulated(experiment('pattern = "raft", nodes = 3', crash, duration="1s"))).facts
+    first, second, *_ = (fact for fact in facts if fact.nodes)
+    assert (first.kind, second.kind, first.time_ns) == ("leads", "fault", second.time_ns)
