@@ -6,7 +6,7 @@ one, or an empty list if there is nothing to show.
 
 import sys
 from collections.abc import Mapping, Sequence
-from textwrap import shorten, wrap
+from textwrap import shorten
 
 from chaosctl.cli.entries import (
     CheckEntry,
@@ -24,6 +24,7 @@ from chaosctl.cli.output import terminal_width
 from chaosctl.experiment.values import toml_assignments, toml_text
 from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.search.crash_table import CrashRow, CrashTable
+from chaosctl.support.text import wrap_words
 
 MAX_COLUMNS = 120
 INDENT = "  "
@@ -184,9 +185,7 @@ def _wrap_with_label(label: str, text: str) -> list[str]:
 
 
 def _wrap(text: str, margin: str) -> list[str]:
-    return wrap(
-        text, _page_width() - len(INDENT), subsequent_indent=margin, break_on_hyphens=False, break_long_words=False
-    )
+    return wrap_words(text, _page_width() - len(INDENT), indent=margin)
 
 
 def _page_width() -> int:

@@ -13,14 +13,13 @@ because the fault waits for a message or an event. A diamond is a fault that end
 from collections.abc import Iterator
 from dataclasses import dataclass
 from math import ceil
-from textwrap import wrap
 
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.fault_order import start_times
 from chaosctl.experiment.values import Range, duration_text, toml_assignments
-from chaosctl.support.text import can_encode
+from chaosctl.support.text import can_encode, wrap_words
 
 MAX_REPETITIONS = 50_000
 """Later repetitions of a fault are not drawn. This is enough for an hour with ten faults a second."""
@@ -55,7 +54,7 @@ def glyphs_for(encoding: str) -> Glyphs:
 def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE) -> str:
     """Return the chart, at most `width` characters wide. Without faults, it is only a caption."""
     width = max(width, MIN_WIDTH_CHARS)
-    lines = [_truncate(line, width) for line in wrap(_caption(experiment), width)]
+    lines = [_truncate(line, width) for line in wrap_words(_caption(experiment), width)]
     if not experiment.faults:
         return "\n".join([*lines, "No faults."])
 
@@ -70,7 +69,7 @@ def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = U
         label = _truncate(name, label_width).ljust(indent)
         bar = _bar(fault, start, scale, glyphs)
         lines.append(f"{label}{bar}".rstrip())
-        lines += wrap(_settings_text(fault), width, initial_indent="  ", subsequent_indent="    ")
+        lines += wrap_words(_settings_text(fault), width, prefix="  ", indent="    ")
     return "\n".join(lines)
 
 

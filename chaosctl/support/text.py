@@ -7,6 +7,7 @@ node's output could control the terminal.
 import re
 import shlex
 import sys
+import textwrap
 import unicodedata
 from collections.abc import Sequence
 
@@ -52,6 +53,16 @@ def escape_controls(text: str, *, keep: str = "") -> str:
 def shorten(text: str, limit: int) -> str:
     """Cut text to `limit` characters, including the "..." that marks the cut."""
     return text if len(text) <= limit else text[: limit - 3] + "..."
+
+
+def wrap_words(text: str, width: int, prefix: str = "", indent: str = "") -> list[str]:
+    """Wrap text at spaces only, so that a name or a path can be searched and copied. A longer word exceeds `width`.
+
+    The first line begins with `prefix`, and the others with `indent`. Both count towards the width.
+    """
+    return textwrap.wrap(
+        text, width, initial_indent=prefix, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    )
 
 
 def as_sentence(text: str) -> str:

@@ -73,22 +73,33 @@ def test_evidence_has_expectation_findings_and_fault(store):
     assert "next chaosctl report --transcript --from 0ms --to 4501ms" in text
 
 
-@pytest.mark.parametrize("width", [40, 60, 80, 200])
+@pytest.mark.parametrize("width", [60, 80, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
 def test_report_respects_width_and_encoding(store, width, encoding):
     run = store(*failed_run())
     lines = terminal_report(run, width, encoding).splitlines()
-    commands = [line for line in lines if "chaosctl report " in line or "Reproduce: " in line]
+    commands = [
+        line for line in lines if "chaosctl report " in line or "Reproduce: " in line or line == str(run.folder)
+    ]
     assert max(len(line) for line in lines if line not in commands) <= width
     in_full = terminal_report(run, 400, encoding).splitlines()
     assert set(commands) <= set(in_full), "a command stays on one line, so it can be copied"
 
 
-def test_metric_names_wrap_at_hyphens(store):
-    lines = terminal_report(store(*failed_run()), width=50, show_all=True).splitlines()
-    line_number = next(number for number, line in enumerate(lines) if line.startswith("recovery-"))
-    assert lines[line_number].split()[0] == "recovery-"
-    assert lines[line_number + 1].split()[0] == "time"
+@pytest.mark.parametrize("width", [30, 50, 80])
+def test_no_line_breaks_inside_a_word(store, width):
+    builder, verdict = failed_run()
+    path = "/a-long" * 15
+    verdict["checks"]["election-safety"] |= {"why": f"see {path}", "evidence": [{"text": f"{path} is gone"}]}
+    run = store(builder, verdict)
+
+    def words(columns):
+        text = terminal_report(run, columns, show_all=True)
+        without_drawings = re.sub(r"(?s)\n(sequence|timeline)\n.*?\n\n", "\n", text)
+        return sorted(without_drawings.split())
+
+    assert path in words(width)
+    assert words(width) == words(400)
 
 
 @pytest.mark.parametrize(

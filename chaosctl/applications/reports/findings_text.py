@@ -20,7 +20,6 @@ The report ends with what was not tested. The HTML page reuses the sentences of 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from pathlib import Path
-from textwrap import fill
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.applications.oracle.verdict.causes import accept_line, answer_line
@@ -31,7 +30,7 @@ from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.wording.commands import rerun_command
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import printable
+from chaosctl.support.text import printable, wrap_words
 
 # The text lists only this many of each. explore.json has them all.
 MAX_OTHER_FAULTS = 3
@@ -215,13 +214,6 @@ def _truncate(lines: list[str], limit: int) -> list[str]:
 
 def _wrap_indented(sentences: Iterable[str], width: int, hang: int = 4) -> list[str]:
     return [
-        fill(
-            printable(text, MAX_COPIED_CHARS),
-            width,
-            initial_indent="  ",
-            subsequent_indent=" " * hang,
-            break_long_words=False,
-            break_on_hyphens=False,
-        )
+        "\n".join(wrap_words(printable(text, MAX_COPIED_CHARS), width, prefix="  ", indent=" " * hang))
         for text in sentences
     ]

@@ -20,7 +20,7 @@ side of a partition, by outcome or by operation. Each such measurement is a slic
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from textwrap import TextWrapper
+from functools import partial
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX
@@ -112,12 +112,12 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     """Return the text for a terminal."""
     table = list(table_rows(document, symbols, details=details))
     labels = [column["label"] for column in document["columns"]]
-    wrapper = TextWrapper(width, subsequent_indent="  ", break_on_hyphens=False)
+    wrapped = partial(wrap_text, width=width, subsequent_indent="  ")
     answer = [wrap_text(sentence, width) for sentence in compare_answer.sentences(document)]
-    lines = opening(document, wrapper.fill(str(headline(document, symbols))), answer)
+    lines = opening(document, wrapped(str(headline(document, symbols))), answer)
     lines += _timeline_lines(document, symbols, width)
     if meanings := label_meanings(document):
-        lines += ["", *map(wrapper.fill, meanings)]
+        lines += ["", *map(wrapped, meanings)]
     lines += _table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
     lines.append("")

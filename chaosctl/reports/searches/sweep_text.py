@@ -17,7 +17,6 @@ majority side of a partition. The phase "all" is the whole run.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from textwrap import fill, wrap
 from typing import Any
 
 from chaosctl.analysis.history.files.measurements import MetricKey
@@ -35,7 +34,7 @@ from chaosctl.reports.wording.formatting import (
 )
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import align_table, plural, printable, shell_argument
+from chaosctl.support.text import align_table, plural, printable, shell_argument, wrap_words
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -193,7 +192,7 @@ def _failure_lines(document: SweepDocument, width: int) -> Iterator[str]:
     for group in document["groups"]:
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} {plural(group['count'], noun)} failed")
         for sentence in (group["why"], *group["details"]):
-            yield fill(printable(sentence), width, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)
+            yield from wrap_words(printable(sentence), width, prefix="  ", indent="  ")
         label = "fault" if group["fault"] else "seeds"
         yield f"  {label}  {seed_list(group)}"
         yield from (f"  {purpose:<6} {command}" for purpose, command in next_commands(document, group).items())
@@ -207,7 +206,7 @@ def _reason_lines(title: str, reasons: list[SeedGroup], width: int) -> Iterator[
         indent = 10 * " "
         problem, *log_lines = reason["why"].split("\n")  # A run error quotes the logs of nodes below its first line.
         text = printable(f"{problem}  ({first})")
-        yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=indent)
+        yield from wrap_words(text, width, prefix=f"  {reason['count']:>6,}  ", indent=indent)
         for line in log_lines[-MAX_LOG_LINES:]:
             yield indent + printable(line)
         if reason["run"]:
@@ -299,7 +298,7 @@ def _metrics_table(document: SweepDocument, width: int) -> Iterator[str]:
         lines = align_table(metric_rows(metrics, keys, NARROW_QUANTILES))
     yield from ("", *lines)
     if note := metrics_note(document, keys):
-        yield from wrap(note, width, break_on_hyphens=False)
+        yield from wrap_words(note, width)
 
     omitted = sum(map(_is_for_whole_run, metrics)) - len(keys)
     if omitted:

@@ -16,13 +16,20 @@ did not pass in the same way as `sweep`.
 
 from collections import defaultdict
 from collections.abc import Iterator
-from textwrap import fill
 
 from chaosctl.analysis.history.files.search_documents import SweepDocument, VerifyDocument, Violation
 from chaosctl.reports.searches import Headline, search_headline, sweep_text
 from chaosctl.reports.sequence.counterexample import ending_words, input_words, with_duplicates_marked
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import align_table, escape_controls, plural, printable, printable_json, shell_argument
+from chaosctl.support.text import (
+    align_table,
+    escape_controls,
+    plural,
+    printable,
+    printable_json,
+    shell_argument,
+    wrap_words,
+)
 
 BOUNDS_HEADINGS = ("operations", "timers", "crashes", "duplicates", "slow syncs", "states")
 """One for each field of `FinishedBounds`, in their order."""
@@ -146,7 +153,4 @@ def _command_lines(commands: dict[str, str]) -> list[str]:
 
 
 def _wrapped(prefix: str, text: str, width: int) -> str:
-    indent = " " * len(prefix)
-    return fill(
-        text, width, initial_indent=prefix, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False
-    )
+    return "\n".join(wrap_words(text, width, prefix, indent=" " * len(prefix)))

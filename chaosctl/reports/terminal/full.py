@@ -6,10 +6,8 @@ not served, and any problems. Other modules choose the words, and this one only 
 
 import sys
 from collections.abc import Sequence
-from textwrap import wrap
 
 from rich.console import Console, Group, RenderableType
-from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -20,21 +18,22 @@ from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.details.unserved import unserved_tables
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal.parts import (
-    COLUMN_GAP,
+    INDENT,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
     availability_style,
     command_lines,
     diagram_block,
     facts_table,
-    grid,
     headline,
-    indented,
     opening,
     paragraph_of,
     steps_table,
+    table_rows,
+    title,
     unwrapped_line,
     verdict_style,
+    wrap_text,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
 from chaosctl.reports.timeline.by_fault import FaultTimeline
@@ -50,7 +49,6 @@ TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
 MAX_LOG_LINES = 300
 
 EVIDENCE_GAP = 3
-MIN_METRIC_NAME_WIDTH = 12
 
 
 def standard_console() -> Console:
@@ -63,20 +61,23 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     """Print the report. `show_all` adds all facts, thresholds and metrics, and the logs of services."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
-    console.print(_opening_section(run, symbols, width, show_all=show_all), "", crop=False)
+    sections = [_opening_section(run, symbols, width, show_all=show_all), ""]
     if diagram := summary_of(run).diagram:
-        console.print(
-            _title("sequence"), diagram_block(diagram, symbols, width), paragraph_of(diagram.caption, width), ""
-        )
-    console.print(_check_section(run, symbols, width, show_all=show_all), crop=False)
-    console.print(_timeline_section(run, symbols, console.width))
+        sections += [
+            title("sequence"),
+            diagram_block(diagram, symbols, width),
+            paragraph_of(diagram.caption, width),
+            "",
+        ]
+    sections.append(_check_section(run, symbols, width, show_all=show_all))
+    sections.append(_timeline_section(run, symbols, console.width))
     if run.metrics:
-        console.print(_metrics_section(run, console.width, show_all=show_all), crop=False)
-    console.print(_unserved_section(run, width))
+        sections.append(_metrics_section(run, console.width, show_all=show_all))
+    sections.append(_unserved_section(run, width))
     if show_all:
-        console.print(_log_section(run), crop=False)
-    console.print(_problem_section(run))
-    console.print(Text(printable(str(run.folder)), style="dim", overflow="fold"))
+        sections.append(_log_section(run))
+    folder = unwrapped_line(printable(str(run.folder)), "dim")
+    console.print(Group(*sections, _problem_section(run, width), folder), crop=False)
 
 
 def render_headline(run: StoredRun, console: Console) -> None:
@@ -109,7 +110,7 @@ def _fault_timeline_parts(
 
     With `show_all`, the details are left out, because the list of all facts follows.
     """
-    parts: list[RenderableType] = ["", steps_table(fault_timeline.table(run.recording))]
+    parts: list[RenderableType] = ["", steps_table(fault_timeline.table(run.recording), width)]
     if show_all:
         return parts
     for entry in fault_timeline.opened:
@@ -128,7 +129,7 @@ def _check_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bo
     for explanation in explain_checks(run):
         result = ResultLine(explanation.result, explanation.name, explanation.why)
         parts.append(_result_heading(result, symbols, width, is_expected=is_expected))
-        parts += [_evidence_table(explanation), ""]
+        parts += [_evidence_table(explanation, width), ""]
 
     thresholds = [threshold for threshold in tables.threshold_lines(run) if threshold.result != "pass" or show_all]
     for threshold in thresholds:
@@ -146,20 +147,18 @@ def _check_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: bo
 def _result_heading(line: ResultLine, symbols: Symbols, width: int, *, is_expected: bool) -> RenderableType:
     """Lay out a result on one line if it fits, otherwise with the text indented below the name."""
     style = verdict_style(line.result, is_expected=is_expected)
-    name = Text(f"{symbols.verdicts.get(line.result, '!')} {line.name}", style=style, overflow="fold")
+    name = Text(f"{symbols.verdicts.get(line.result, '!')} {line.name}", style=style, overflow="ignore")
     suffix = f"  {line.text}"
     if len(name) + len(suffix) <= width:
         return name.append(suffix, style="default")
     return Group(name, paragraph_of(line.text, width))
 
 
-def _evidence_table(explanation: Explanation) -> RenderableType:
+def _evidence_table(explanation: Explanation, width: int) -> RenderableType:
     """Lay out the labelled rows below a check that did not pass."""
-    table = grid(Column(style="dim", no_wrap=True), Column(overflow="fold"), gap=EVIDENCE_GAP)
-    for label, text in explanation.rows:
-        table.add_row(label, Text(text, overflow="fold"))
-
-    parts = [indented(table)] if table.row_count else []
+    parts = table_rows(explanation.rows, "<<", width, gap=EVIDENCE_GAP)
+    for (label, _), row in zip(explanation.rows, parts, strict=True):
+        row.stylize("dim", INDENT, INDENT + len(label))
     if explanation.next_command:  # It stays outside the table, which would wrap it, but lines up with the columns.
         label = "next".ljust(len("evidence") + EVIDENCE_GAP)
         parts.append(unwrapped_line(f"  {label}{explanation.next_command}"))
@@ -167,11 +166,9 @@ def _evidence_table(explanation: Explanation) -> RenderableType:
 
 
 def _passed_checks(names: Sequence[str], symbols: Symbols, width: int) -> RenderableType:
-    sign = Text(f"{symbols.verdicts['pass']} ", style=VERDICT_STYLES["pass"])
-    lines = wrap(f"passed: {', '.join(names)}", width - 2, break_on_hyphens=False)
-    row = Table.grid()
-    row.add_row(sign, Text("\n".join(lines)))
-    return row
+    text = paragraph_of(f"passed: {', '.join(names)}", width, sign=symbols.verdicts["pass"])
+    text.stylize(VERDICT_STYLES["pass"], 0, 1)
+    return text
 
 
 # The timeline.
@@ -181,7 +178,7 @@ def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> Renderabl
     rows = timeline(run, width, symbols)
     if not rows:
         return Group()
-    lines: list[RenderableType] = [_title("timeline")]
+    lines: list[RenderableType] = [title("timeline")]
     for row in rows:
         line = Text(f"{row.label}  ", no_wrap=True, overflow="crop")
         if row.kind == "availability":
@@ -199,19 +196,10 @@ def _timeline_section(run: StoredRun, symbols: Symbols, width: int) -> Renderabl
 def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> RenderableType:
     """Return the metrics by phase: the main ones, or all."""
     phases, rows, notes = tables.metric_table(run, show_all=show_all)
-    values_width = 0
-    for column, phase in enumerate(phases, 1):
-        cells = [phase, *(row[column] for row in rows)]
-        values_width += max(map(len, cells)) + 1  # One more for the gap between columns.
-    name_width = max(MIN_METRIC_NAME_WIDTH, width - values_width - 1)
-
-    table = grid(Column(overflow="fold", ratio=1), *(Column(justify="right", overflow="fold") for _ in phases), gap=1)
-    headings = phases if len(phases) > 1 else ("",)
-    table.add_row(_title(tables.metrics_title(run)), *map(_title, headings))
-    for name, *values in rows:
-        table.add_row(Text("\n".join(wrap(name, name_width))), *map(Text, values))
-
-    parts: list[RenderableType] = [table, *(Text(note, style="dim", overflow="fold") for note in notes)]
+    headings = (tables.metrics_title(run), *(phases if len(phases) > 1 else [""] * len(phases)))
+    parts = table_rows([headings, *rows], "<" + ">" * len(phases), width, indent=0, gap=1)
+    parts[0].stylize("bold")
+    parts += [unwrapped_line(wrap_text(note, width), "dim") for note in notes]
     omitted = len(run.metrics or {}) - tables.MAX_METRICS
     if show_all or omitted <= 0:
         return Group(*parts, "")
@@ -233,27 +221,19 @@ def _log_section(run: StoredRun) -> RenderableType:
     if left_out:
         command = f"chaosctl report --transcript {run_argument(run)}"
         lines.append(unwrapped_line(f"{left_out} more {plural(left_out, 'line')}: {command}", "dim"))
-    return Group(_title("logs"), *lines, "")
+    return Group(title("logs"), *lines, "")
 
 
 def _unserved_section(run: StoredRun, width: int) -> RenderableType:
     parts: list[RenderableType] = []
-    for title, rows in unserved_tables(run):
-        numbers = (Column(justify="right", no_wrap=True) for _ in range(2))
-        table = grid(*numbers, Column(overflow="fold", max_width=width), gap=COLUMN_GAP)
-        for row in rows:
-            table.add_row(*map(Text, row))
-        parts += [_title(title.lower()), indented(table), ""]
+    for heading, rows in unserved_tables(run):
+        parts += [title(heading.lower(), width), *table_rows(rows, ">><", width), ""]
     return Group(*parts)
 
 
-def _problem_section(run: StoredRun) -> RenderableType:
+def _problem_section(run: StoredRun, width: int) -> RenderableType:
     problems = tables.problem_lines(run)
     if not problems:
         return Group()
-    lines = [indented(Text(f"! {problem}", overflow="fold")) for problem in problems]
-    return Group(_title("problems"), *lines, Text(""))
-
-
-def _title(text: str) -> Text:
-    return Text(text, style="bold")
+    lines = [paragraph_of(problem, width, sign="!") for problem in problems]
+    return Group(title("problems"), *lines, Text(""))

@@ -8,11 +8,10 @@ symbol or word that says the same.
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from textwrap import wrap
+from itertools import zip_longest
 
+from rich.cells import cell_len
 from rich.console import Group, RenderableType
-from rich.padding import Padding
-from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.reports.details.log_quotes import Quotes
@@ -24,7 +23,7 @@ from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
 from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import shorten
+from chaosctl.support.text import shorten, wrap_words
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}
 """The Rich style of each verdict. A run is "broken" if it ended without one."""
@@ -43,7 +42,7 @@ def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
     """Return the verdict with the `name` of its run. It is red only if it is unexpected, as even a pass may be."""
     styled_as = summary.verdict if summary.is_expected else summary.tone
     style = verdict_style(styled_as, is_expected=summary.is_expected)
-    text = Text(overflow="fold")
+    text = Text(overflow="ignore")
     text.append(f"{symbols.verdicts.get(summary.verdict, '!')} {summary.label}", style=style)
     text.append(f"  {name or summary.name}", style="bold")
     if summary.tone != "pass":
@@ -58,6 +57,8 @@ def opening(summary: Summary, symbols: Symbols, width: int) -> Iterator[Renderab
     if first.cell_len + len(tested) <= width:
         yield from (first.append(tested), "")
     else:
+        if first.cell_len > width:
+            first = Text("\n", overflow="ignore").join(first.divide([first.plain.rfind("  ")]))
         yield from (first, paragraph_of(summary.tested, width), "")
 
     yield from _summary_rows(summary, symbols, width)
@@ -79,7 +80,7 @@ def _summary_rows(summary: Summary, symbols: Symbols, width: int) -> Iterator[Te
         previous_name = row.name
         name = f"{symbols.verdicts.get(row.result, ' ')} {label} ".ljust(column)
         text = wrap_text(row.text, width - len(name)).replace("\n", "\n" + " " * column)
-        yield Text.assemble((name, style), text, overflow="fold")
+        yield Text.assemble((name, style), text, overflow="ignore")
 
 
 def command_lines(commands: Mapping[str, str]) -> list[Text]:
@@ -129,18 +130,16 @@ def _quotes_block(quotes: Quotes, width: int) -> RenderableType:
     for quote in shown:
         label = f"    {quote.time:>{time_width}}  {quote.node:<{node_width}}  "
         room = max(MIN_QUOTE_WIDTH, width - len(label))
-        rows = wrap(shorten(quote.text, 2 * room - len(quote.repeats)) + quote.repeats, room)
-        texts.append(Text.assemble((label, "dim"), ("\n" + " " * len(label)).join(rows), overflow="fold"))
+        rows = wrap_words(shorten(quote.text, 2 * room - len(quote.repeats)) + quote.repeats, room)
+        texts.append(Text.assemble((label, "dim"), ("\n" + " " * len(label)).join(rows), overflow="ignore"))
     return Group(paragraph_of(quotes.heading(), width), *texts)
 
 
-def steps_table(steps: Sequence[StepRow]) -> RenderableType:
+def steps_table(steps: Sequence[StepRow], width: int) -> RenderableType:
     """Lay out the faults of a run that applied them one at a time. The first row has the headings."""
-    table = grid(*(Column(overflow="fold") for _ in StepRow._fields), gap=COLUMN_GAP)
-    for row in steps:
-        is_heading = table.row_count == 0
-        table.add_row(*map(Text, row), style="bold" if is_heading else "")
-    return indented(table)
+    headings, *rows = table_rows(steps, "<<<<", width)
+    headings.stylize("bold")
+    return Group(headings, *rows)
 
 
 def verdict_style(verdict: str, *, is_expected: bool) -> str:
@@ -158,9 +157,9 @@ def availability_style(sign: str, symbols: Symbols) -> str:
 # Layout.
 
 
-def paragraph_of(text: str, width: int, sign: str = " ") -> RenderableType:
+def paragraph_of(text: str, width: int, sign: str = " ") -> Text:
     """Wrap and indent a paragraph, with a `sign` in the margin. `width` includes the indent."""
-    return Text(f"{sign} " + wrap_text(text, width - INDENT).replace("\n", "\n  "), overflow="fold")
+    return Text(f"{sign} " + wrap_text(text, width - INDENT).replace("\n", "\n  "), overflow="ignore")
 
 
 def unwrapped_line(text: str, style: str = "") -> Text:
@@ -171,14 +170,45 @@ def unwrapped_line(text: str, style: str = "") -> Text:
 def wrap_text(text: str, width: int, subsequent_indent: str = "") -> str:
     """Wrap text without separating a number from its unit, as in "103 ms", or breaking a trigger to copy."""
     text = re.sub(r"when = \{.*?\}", lambda trigger: trigger[0].replace(" ", "\N{NO-BREAK SPACE}"), text)
-    lines = wrap(glue_units(text), max(10, width), subsequent_indent=subsequent_indent, break_on_hyphens=False)
+    lines = wrap_words(glue_units(text), max(10, width), indent=subsequent_indent)
     return "\n".join(lines).replace("\N{NO-BREAK SPACE}", " ")
 
 
-def grid(*columns: Column, gap: int) -> Table:
-    """Return a table without borders, with `gap` spaces between its columns."""
-    return Table.grid(*columns, padding=(0, gap, 0, 0))  # As in CSS: top, right, bottom, left.
+def title(text: str, width: int = MAX_TEXT_WIDTH) -> Text:
+    return unwrapped_line(wrap_text(text, width), "bold")
 
 
-def indented(content: RenderableType) -> RenderableType:
-    return Padding(content, (0, 0, 0, INDENT), expand=False)
+def table_rows(
+    rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT, gap: int = COLUMN_GAP
+) -> list[Text]:
+    """Lay out a table without borders. `alignments` has "<" or ">" for each column, and cells wrap to fit `width`.
+
+    We do not use Rich's tables, because they break or cut a word that is wider than its column.
+    """
+    widths = _column_widths(rows, room=width - indent - gap * (len(alignments) - 1))
+    texts = []
+    for row in rows:
+        cells = [wrap_words(glue_units(cell), column_width) for cell, column_width in zip(row, widths, strict=True)]
+        lines = []
+        for pieces in zip_longest(*cells, fillvalue=""):
+            line = (" " * gap).join(map(_aligned, pieces, alignments, widths))
+            lines.append(" " * indent + line.replace("\N{NO-BREAK SPACE}", " ").rstrip())
+        texts.append(unwrapped_line("\n".join(lines)))
+    return texts
+
+
+def _column_widths(rows: Sequence[Sequence[str]], room: int) -> list[int]:
+    """Narrow the widest columns until all fit the room, but none below its longest word."""
+    columns = list(zip(*rows, strict=True))
+    widths = [max(1, *map(cell_len, column)) for column in columns]
+    word_widths = [max(1, *map(cell_len, glue_units(" ".join(column)).split(" "))) for column in columns]
+    for _ in range(sum(widths) - room):
+        narrowable = [number for number, width in enumerate(widths) if width > word_widths[number]]
+        if narrowable:
+            widths[max(narrowable, key=widths.__getitem__)] -= 1
+    return widths
+
+
+def _aligned(text: str, alignment: str, width: int) -> str:
+    padding = " " * (width - cell_len(text))
+    return text + padding if alignment == "<" else padding + text

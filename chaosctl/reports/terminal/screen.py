@@ -91,7 +91,7 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
             return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
 
     if (fault_timeline := summary.fault_timeline) and len(fault_timeline.shown) > MIN_TIMELINE_ROWS:
-        return Group("", parts.steps_table(fault_timeline.table(summary.run.recording, limit)), "")
+        return Group("", parts.steps_table(fault_timeline.table(summary.run.recording, limit), width), "")
 
     since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
     facts = []

@@ -18,7 +18,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from heapq import merge
 from operator import attrgetter
-from textwrap import wrap
 from typing import NamedTuple
 
 from chaosctl.analysis.history.files.node_logs import MAX_LINE_BYTES, LogLine, read_node_logs
@@ -32,7 +31,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.wording.formatting import join_nonempty
-from chaosctl.support.text import printable, printable_json
+from chaosctl.support.text import printable, printable_json, wrap_words
 from chaosctl.support.units import NS_PER_S
 
 MAX_VALUE_CHARS = 72
@@ -61,7 +60,7 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
 
     if run.verdict is not None:
         verdict = f"# {run.verdict.verdict}: {printable(run.verdict.why)}"
-        yield from wrap(verdict, MAX_VERDICT_COLUMNS, subsequent_indent="# ")
+        yield from wrap_words(verdict, MAX_VERDICT_COLUMNS, indent="# ")
 
 
 class _TranscriptLine(NamedTuple):
