@@ -83,7 +83,7 @@ def test_shares_of_served_operations_are_left_to_the_long_report(store, options)
     text = (folder / "report.html").read_text() if "--html" in options else text
     assert "are served until" not in text
     assert text.count("23 ok, 15 failed") == 1
-    assert "n2 restarts" in text
+    assert ("n2 restarts" if options else "● restart") in text
 
 
 def test_diagram_of_a_long_plan_has_both_faults_of_the_blamed_step_and_no_other(store):

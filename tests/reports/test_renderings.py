@@ -38,21 +38,21 @@ def unwrapped(text):
 
 
 def test_verdict_comes_first(store):
-    first, _, answer, *_ = terminal_report(store(*failed_run())).splitlines()
+    first, _sentence, answer, *_ = terminal_report(store(*failed_run())).split("\n\n")
     assert "FAIL" in first
     assert "expected pass" in first
     assert "2 leaders elected in term 1" in answer
 
 
 def test_worst_checks_come_first(store):
-    text = unwrapped(terminal_report(store(*failed_run())))
+    text = unwrapped(terminal_report(store(*failed_run()), show_all=True))
     order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: terms-grow"]
     positions = [text.index(line) for line in order]
     assert positions == sorted(positions)
 
 
 def test_value_is_not_rounded_up_to_its_threshold(store):
-    text = unwrapped(terminal_report(store(*failed_run())))
+    text = unwrapped(terminal_report(store(*failed_run()), show_all=True))
     assert "availability (faults) 94 %, threshold: at least 95 % (40 samples)" in text
     assert "takeover-time not measured, threshold: at most 1" in text
 
@@ -61,12 +61,12 @@ def test_threshold_names_its_type(store):
     builder, verdict = failed_run()
     of_type = {"metric": "abort-rate", "type": "check-back", "phase": "faults"}
     verdict["thresholds"].append(of_type | {"max": 0.5, "value": 0.75, "samples": 8, "result": "fail"})
-    text = unwrapped(terminal_report(store(builder, verdict)))
+    text = unwrapped(terminal_report(store(builder, verdict), show_all=True))
     assert "abort-rate check-back (faults) 0.750, threshold: at most 0.5 (8 samples)" in text
 
 
 def test_evidence_has_expectation_findings_and_fault(store):
-    text = unwrapped(terminal_report(store(*failed_run()), width=400))
+    text = unwrapped(terminal_report(store(*failed_run()), width=400, show_all=True))
     assert "expected At most one" in text
     assert "evidence 4.500 s n1 and n2 led term 1" in text
     assert 'fault partition "split" isolates n1 from 4.000 s to 6.000 s' in text
@@ -78,12 +78,12 @@ def test_evidence_has_expectation_findings_and_fault(store):
 def test_report_respects_width_and_encoding(store, width, encoding):
     run = store(*failed_run())
     lines = terminal_report(run, width, encoding).splitlines()
-    commands = [
-        line for line in lines if "chaosctl report " in line or "Reproduce: " in line or line == str(run.folder)
-    ]
+    commands = [line for line in lines if str(run.folder.parent) in line]
     assert max(len(line) for line in lines if line not in commands) <= width
     in_full = terminal_report(run, 400, encoding).splitlines()
-    assert set(commands) <= set(in_full), "a command stays on one line, so it can be copied"
+    assert set(commands) <= {re.sub(" +# .*", "", line) for line in in_full}, (
+        "a command stays on one line, so it can be copied"
+    )
 
 
 @pytest.mark.parametrize("width", [30, 50, 80])
@@ -177,7 +177,7 @@ def test_missing_rows_are_ignored(store):
     builder, verdict = failed_run()
     finding = {"text": "gone", "operations": [9999], "events": ["x/0/9"], "messages": [77], "faults": [8]}
     verdict["checks"]["election-safety"]["evidence"] = [finding]
-    assert "gone" in terminal_report(store(builder, verdict))
+    assert "gone" in terminal_report(store(builder, verdict), show_all=True)
 
 
 def test_a_damaged_message_log_hides_no_verdict(store):
@@ -247,4 +247,4 @@ def test_a_threshold_line_marks_a_lower_bound(store):
     builder, verdict = failed_run()
     bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "result": "fail"}
     verdict["thresholds"].append(bound)
-    assert "recovery-time >= 2" in unwrapped(terminal_report(store(builder, verdict)))
+    assert "recovery-time >= 2" in unwrapped(terminal_report(store(builder, verdict), show_all=True))

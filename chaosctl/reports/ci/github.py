@@ -16,7 +16,9 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.toml.positions import locate
 from chaosctl.reports.details import tables
 from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.summary.incidents import check_groups
 from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.support.text import printable
 
@@ -59,7 +61,7 @@ def format_annotation(verdict: str, file: str, line: int, title: str, message: s
 
 
 def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, experiment_toml: str) -> list[str]:
-    """Return an annotation for each threshold and check that did not pass, and at least one."""
+    """Return an annotation for each unmet threshold, incident and unknown check, and at least one."""
     # A position is keyed by its path in the TOML. ("expect", "thresholds", 0) is the first threshold.
     positions = locate(experiment_toml).keys
     expect = positions.get(("expect",))
@@ -73,8 +75,11 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
             position = positions.get(("expect", "thresholds", number))
             line = expect_line if position is None else position.line
             annotations.append(format_annotation(threshold.result, file, line, threshold.name, threshold.text))
+    for group in check_groups(run):
+        message = join_nonempty(" ", printable(group.check.why), group.also_failed)
+        annotations.append(format_annotation("fail", file, expect_line, printable(group.name), message))
     for name, check in verdict.checks.items():
-        if check.result != "pass":
+        if check.result == "unknown":
             title, message = printable(name), printable(check.why)
             annotations.append(format_annotation(check.result, file, expect_line, title, message))
 

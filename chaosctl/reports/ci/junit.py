@@ -72,7 +72,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     """Add the test case for the run as a whole."""
     summary = summary_of(run)
     case = SubElement(suite, "testcase", classname=str(suite.get("name")), name="verdict")
-    lines = [f"{row.name}: {row.text}" for row in summary.rows]
+    lines = [summary.sentence, *(f"{row.name}: {row.text}" for row in summary.rows)]
     lines += [*summary.reasons, *summary.doubts, *tables.problem_lines(run), summary.tested]
     lines += [f"{label}: {text}" for label, text in summary.reproduction.items()]
 

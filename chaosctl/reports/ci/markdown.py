@@ -20,6 +20,7 @@ from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.text import diagram_lines
+from chaosctl.reports.summary.incidents import check_groups, comparison_table
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal.timeline import legend, timeline
 from chaosctl.reports.timeline.facts import fact_rows
@@ -105,6 +106,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
     sign = UNICODE.verdicts.get(summary.verdict, "!")
     yield f"## {sign} {summary.label}: {escape(distinct_name(summary.name, run.folder))} ({summary.expectation})"
     yield escape(summary.tested)
+    yield f"**{escape(summary.sentence)}**"
     answers = [(UNICODE.verdicts.get(row.result, ""), row.name, row.text) for row in summary.rows]
     yield table([("", "", ""), *answers], [LEFT] * 3)
     yield from map(escape, [*summary.reasons, *summary.doubts])
@@ -118,6 +120,8 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
         yield _code_block(diagram_lines(diagram, UNICODE, CODE_COLUMNS))
         if diagram.is_whole:
             yield escape(diagram.caption)
+    if comparison := comparison_table(run, UNICODE):
+        yield table(comparison)
     if summary.description:
         yield escape(summary.description)
     if fault_timeline := summary.fault_timeline:
@@ -159,10 +163,16 @@ def _unserved_blocks(run: StoredRun) -> Iterator[str]:
 
 
 def _evidence_blocks(run: StoredRun) -> list[str]:
+    """Return the evidence of each incident once. The table of checks has the finding of every check."""
+    groups = {group.name: group for group in check_groups(run)}
     sections = []
     for check in explain_checks(run):
+        if any(check.name in group.others for group in groups.values()):
+            continue
         heading = f"### {UNICODE.verdicts.get(check.result, '!')} {escape(check.name)}: {escape(check.why)}"
         sections.append("\n".join([heading, "", *(f"- {escape(line)}" for line in check.lines())]))
+        if check.name in groups and groups[check.name].others:
+            sections.append(escape(groups[check.name].also_failed))
     return sections
 
 

@@ -70,6 +70,17 @@ def explain_checks(run: StoredRun) -> list[Explanation]:
     return [*failures, *_explain_harms(run), *(_explain(run, name, checks[name]) for name in undecided)]
 
 
+def fact_texts(facts: list[Evidence]) -> Iterator[str]:
+    """Yield at most MAX_FACTS facts, in order of time if every fact has a time."""
+    if all(fact.time_ns is not None for fact in facts):
+        facts = sorted(facts, key=lambda fact: fact.time_ns or 0)
+        if len(facts) > MAX_FACTS:
+            facts = facts[: MAX_FACTS - LAST_FACTS] + facts[-LAST_FACTS:]
+    for fact in facts[:MAX_FACTS]:
+        time = "" if fact.time_ns is None else time_text(fact.time_ns)
+        yield join_nonempty("  ", time, printable(fact.untimed_text or fact.text))
+
+
 def _explain_harms(run: StoredRun) -> list[Explanation]:
     """Return an extra explanation for each cause of lost writes or stale reads, if the run has several causes.
 
@@ -108,7 +119,7 @@ def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
     rows = []
     if has_failed:
         rows.append(("expected", _expectation_text(name, check)))
-    for number, text in enumerate(_fact_texts(check.evidence)):
+    for number, text in enumerate(fact_texts(check.evidence)):
         rows.append(("evidence" if number == 0 else "", text))
     rows.append(("fault", _faults_text(run.recording, _as_in_diagram(run, name, check), flow)))
     filled_rows = [(label, text) for label, text in rows if text]
@@ -159,17 +170,6 @@ def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | N
 
 def _list_faults(faults: Sequence[FaultPeriod], recording: Recording) -> str:
     return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
-
-
-def _fact_texts(facts: list[Evidence]) -> Iterator[str]:
-    """Yield at most MAX_FACTS facts, in order of time if every fact has a time."""
-    if all(fact.time_ns is not None for fact in facts):
-        facts = sorted(facts, key=lambda fact: fact.time_ns or 0)
-        if len(facts) > MAX_FACTS:
-            facts = facts[: MAX_FACTS - LAST_FACTS] + facts[-LAST_FACTS:]
-    for fact in facts[:MAX_FACTS]:
-        time = "" if fact.time_ns is None else time_text(fact.time_ns)
-        yield join_nonempty("  ", time, printable(fact.untimed_text or fact.text))
 
 
 def _expectation_text(name: str, check: CheckResult) -> str:

@@ -155,12 +155,23 @@ def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
     """
     of_targets = [event for event in events if event.node in fault.targets]
     points = [str(event.fields.get("point")) for event in of_targets if _is_triggering_point(event, fault)]
-    text = f" {_point_words(points[-1])}" if points else ""
+    text = f" {point_words(points[-1])}" if points else ""
     if not isinstance(fault.fault, Crash):
         return text
     if unsynced := _unsynced_at(fault, of_targets):
         text += f"; not on disk: {', '.join(unsynced[:2])}"
     return text + fault.fault.loss_phrase()
+
+
+def point_words(point: str) -> str:
+    """Turn "role.send.vote:post" into 'after sending vote', and "role.decision:pre" into 'before saving "decision"'."""
+    _role, _, step = point.partition(".")
+    call, _, side = step.partition(":")
+    name, _, message = call.partition(".")
+    if name == "rpc" and side == "post":
+        return f"after the response to {message}"
+    action = f"sending {message}" if message else f'saving "{name}"'
+    return f"before {action}" if side == "pre" else f"after {action}"
 
 
 def _is_triggering_point(event: EventRow, fault: FaultRow) -> bool:
@@ -185,17 +196,6 @@ def _unsynced_keys(point: EventRow) -> list[str]:
     keys = [str(key).partition("/")[2] for key in point.fields.get("unsynced", ())]  # Each is recorded as "role/key".
     # Under "seen/", `claim_request` notes the requests that a role has handled. They explain nothing.
     return [key for key in keys if not key.startswith("seen/")]
-
-
-def _point_words(point: str) -> str:
-    """Turn "role.send.vote:post" into 'after sending vote', and "role.decision:pre" into 'before saving "decision"'."""
-    _role, _, step = point.partition(".")
-    call, _, side = step.partition(":")
-    name, _, message = call.partition(".")
-    if name == "rpc" and side == "post":
-        return f"after the response to {message}"
-    action = f"sending {message}" if message else f'saving "{name}"'
-    return f"before {action}" if side == "pre" else f"after {action}"
 
 
 def _value_text(value: Any, depth: int = 0) -> str:

@@ -15,6 +15,7 @@ downtime. This module only puts them into rows.
 from collections.abc import Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -184,7 +185,7 @@ def _why_not_measured(run: StoredRun) -> str:
     if not run.metrics:
         return ""
     if run.recording.info.load.is_scripted:
-        return "a script asks too rarely"
+        return f"only {count_text(len(workload_calls(run.recording)), 'request')}"
     if run.recording.info.load.has_clients:
         return "there was no load"
     return "no fault has ended a leader's term"

@@ -39,8 +39,11 @@ MAX_REASONS = 3
 """How many reasons for an unknown verdict a report shows. verdict.json has them all."""
 
 
-def reasons_of(run: StoredRun) -> Iterator[str]:
-    """Yield why a run has its verdict, the most important first, and then what the user can do."""
+def reasons_of(run: StoredRun, *, names_checks: bool = True) -> Iterator[str]:
+    """Yield why a run has its verdict, the most important first, and then what the user can do.
+
+    A report that lists the failed checks itself passes `names_checks=False`.
+    """
     verdict = run.verdict
     if verdict is None:
         yield from run.recording.notes
@@ -53,10 +56,13 @@ def reasons_of(run: StoredRun) -> Iterator[str]:
     # In an interrupted run, the checks that are expected to fail might still have failed later.
     if not run.recording.is_interrupted:
         yield from _missing_failures(verdict, [name for name in run.experiment.expect.violates if name not in failed])
-    if verdict.verdict == "fail":
+    if verdict.verdict == "fail" and names_checks:
         yield from _why_failed(run, verdict, list(failed))
     elif verdict.verdict == "unknown":
         yield from _why_unknown(verdict)
+    if failed:
+        yield from file_call_sentences(run)
+        yield from short_file_sentences(run)
     yield from why_no_takeover(run.recording)
     if not failed:  # They would distract from the incident of a failed check, and the list of facts has them too.
         yield from _failed_handovers(run.recording)
@@ -177,8 +183,6 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
             yield loss
         has_other_cause = loss and _blames_another_fault(check, run.recording)
         yield f"Apart from that, {failed[0]}: {check.why}" if has_other_cause else f"{failed[0]}: {check.why}"
-        yield from file_call_sentences(run)
-        yield from short_file_sentences(run)
     elif unmet:
         yield unmet_threshold(run, unmet[0])
         yield from (evidence.text for evidence in unmet[0].evidence)

@@ -1,8 +1,8 @@
 """The one sentence that tells what happened in a run: its faults, how the system reacted, and the outcome.
 
-    n2 crashed before sending delivered, so n1 retried, and 1 of 1 transfers was applied twice.
+    n2 crashed before sending delivered, so n1 retried, and 1 transfer was applied twice.
     n2 (leader) crashed, then n5 took over, and all 10 checks passed.
-    chaosctl injected 20 faults (crash, partition, pause), and then all 4 checks passed.
+    20 faults were injected (crash, partition, pause), and all 4 checks passed.
 
 Each part is a recorded fact. The word "so" follows only faults to which the evidence leads (`details/blame.py`),
 because it claims a cause. Other faults are followed by "then", which claims only an order.
@@ -10,66 +10,220 @@ because it claims a cause. Other faults are followed by "then", which claims onl
 
 from collections import Counter
 from collections.abc import Sequence
+from operator import attrgetter
 
-from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.files.findings import Verdict
+from msgspec.structs import replace
+
+from chaosctl.analysis.history.files.findings import CheckResult, Damage, Verdict, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import leader_at, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import fatal_last_power_cut
+from chaosctl.faults.node_faults import Crash
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.harms import failed_checks, found_harms
+from chaosctl.reports.details.harms import FoundHarm, failed_checks, found_harms
+from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.steps import Arrow
+from chaosctl.reports.sequence.words import point_words
 from chaosctl.reports.summary.reasons import unmet_threshold
-from chaosctl.reports.timeline.facts import roles_at
+from chaosctl.reports.timeline.facts import MIN_OVERLAP_S, roles_at
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.support.text import abbreviate, as_clause, printable
+from chaosctl.support.units import END_OF_TIME, to_ns
 
 MAX_TOLD_FAULTS = 3
 """A sentence with more clauses is hard to read, so further faults are only counted."""
 
 
-def sentence_of(run: StoredRun) -> str:
+def sentence_of(run: StoredRun, failure_diagram: Diagram | None) -> str:
     """Return the sentence for a run with any verdict, or without one. It is printable."""
-    recording = run.recording
-    faults: Sequence[FaultPeriod] = _effective_faults(recording)
-    link = "and then"
-    if failed_checks(run):
-        blame = blame_of(run)
-        faults = blame.causes or blame.earlier
-        link = "so" if blame.causes else link
-    text = _outcome(run)
-    if faults:
-        text = f"{_faults_clause(recording, faults)}, {link} {text}"
-    if not text.startswith(recording.info.nodes):
-        text = text[0].upper() + text[1:]
+    text = _failure_story(run, failure_diagram) if failed_checks(run) else _story_without_finding(run)
+    if not text.startswith(run.recording.info.nodes):  # "n2" must not become "N2".
+        text = text[:1].upper() + text[1:]
     return printable(f"{text}.")
 
 
-def _effective_faults(recording: Recording) -> list[FaultPeriod]:
+def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
+    recording = run.recording
+    checks = failed_checks(run)
+    harm = _main_harm(run)
+    name = harm.check if harm else next(iter(checks))
+    if harm and harm.damage:
+        outcome = _damage_clause(harm.damage)
+    else:
+        outcome = _finding_clause(recording, name, checks[name].why)
+        if cut := fatal_last_power_cut(recording):
+            return f"{abbreviate(list(cut.nodes))} lost power after the final reads, and then {outcome}"
+    if not Phases.of(recording).faults:
+        return f"without any fault, {outcome}"
+    return _lead_up(run, harm, diagram, _seen_ns(checks[name], harm)) + outcome
+
+
+def _lead_up(run: StoredRun, harm: FoundHarm | None, diagram: Diagram | None, seen_ns: int) -> str:
+    """Return the words before the outcome of a failure, such as "n2 crashed, so ". They are "" if no fault is known."""
+    recording = run.recording
+    if causes := _causes_of(run, harm):
+        opening = _faults_clause(recording, causes)
+        # An election that comes after the end of a fault may have another cause.
+        failover = _failover(recording, causes, until_ns=min(seen_ns, causes[-1].end_ns))
+        reaction = failover or _retry(diagram, causes[-1], seen_ns)
+        return f"{opening}, so {reaction}, and " if reaction else f"{opening}, so "
+
+    blame = blame_of(run)
+    faults = sorted([*blame.causes, *blame.earlier], key=attrgetter("start_ns"))
+    if earlier := [fault for fault in faults if fault.start_ns <= seen_ns]:
+        opening = _faults_clause(recording, earlier)
+        reaction = _failover(recording, earlier, seen_ns) or _retry(diagram, earlier[-1], seen_ns)
+        return f"{opening}, then {reaction}, and " if reaction else f"{opening}, and then "
+    return ""
+
+
+def _story_without_finding(run: StoredRun) -> str:
+    recording = run.recording
+    outcome = _verdict_clause(run, run.verdict) if run.verdict else "the run ended without a verdict"
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
-    return [fault for fault in Phases.of(recording).faults if fault.row.occurrence not in ineffective]
+    faults = [fault for fault in Phases.of(recording).faults if fault.row.occurrence not in ineffective]
+    if not faults:
+        opening = "no fault had an effect" if ineffective else "no fault was injected"
+    elif len(faults) <= MAX_TOLD_FAULTS and (failover := _failover(recording, faults, END_OF_TIME)):
+        opening = f"{_faults_clause(recording, faults)}, then {failover}"
+    else:
+        opening = _faults_clause(recording, faults)
+    return f"{opening}, and {outcome}"
+
+
+# The faults.
+
+
+def _causes_of(run: StoredRun, harm: FoundHarm | None) -> Sequence[FaultPeriod]:
+    """Return the proven causes of this damage, because other damage of the run may have other ones."""
+    causes = blame_of(run).causes
+    if harm is None:
+        return causes
+    return [fault for fault in causes if any(fault in suspects.faults for suspects in harm.causes)]
 
 
 def _faults_clause(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
-    if len(faults) > MAX_TOLD_FAULTS:
-        kinds = [kind for kind, _ in Counter(fault.row.kind for fault in faults).most_common()]
-        return f"{len(faults)} faults were injected ({abbreviate(kinds)})"
-    nodes = recording.info.nodes
-    return ", ".join(past_fault_clause(each.row, nodes, roles_at(recording, each.start_ns)) for each in faults)
+    """Describe a few faults in their order. Of many, describe those that stop a node if these are few."""
+    if len(faults) <= MAX_TOLD_FAULTS:
+        return _describe_all(recording, faults)
+    stops = [fault for fault in faults if fault.row.fault.stops_node_as]
+    if 0 < len(stops) < MAX_TOLD_FAULTS:
+        others = [fault for fault in faults if not fault.row.fault.stops_node_as]
+        return f"amid {len(others)} other faults ({_kinds(others)}), {_describe_all(recording, stops)}"
+    return f"{len(faults)} faults were injected ({_kinds(faults)})"
 
 
-def _outcome(run: StoredRun) -> str:
-    verdict = run.verdict
-    if verdict is None:
-        return "the run ended without a verdict"
+def _kinds(faults: Sequence[FaultPeriod]) -> str:
+    return abbreviate([kind for kind, _ in Counter(fault.row.kind for fault in faults).most_common()])
+
+
+def _describe_all(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
+    counts = Counter(_describe(recording, fault) for fault in faults)
+    return ", ".join(clause if count == 1 else f"{clause} {count} times" for clause, count in counts.items())
+
+
+def _describe(recording: Recording, fault: FaultPeriod) -> str:
+    """Return a clause such as "n2 (leader) crashed after sending vote"."""
+    row = fault.row
+    leader = leader_at(terms_of(recording), fault.start_ns)
+    roles = {leader.node: "leader"} if leader else {}
+    if len(row.targets) == 1 and not row.cuts:  # The roles of many nodes would bury the clause.
+        roles = roles_at(recording, fault.start_ns)
+    clause = past_fault_clause(row, recording.info.nodes, roles)
+    node, _, point = row.point.partition("/")
+    if row.targets != [node] or recording.info.has_real_programs:
+        return clause
+    loss = row.fault.loss_phrase() if isinstance(row.fault, Crash) else ""
+    return f"{clause.removesuffix(loss)} {point_words(point)}{loss}"
+
+
+# How the system reacted.
+
+
+def _failover(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> str:
+    """Return who replaced the leader between the start of the last fault and `until_ns`, or "" if no node did."""
+    terms = terms_of(recording)
+    since_ns = faults[-1].start_ns
+    older = [term for term in terms if term.start_ns <= since_ns]
+    if not older:
+        return ""
+    leader = (leader_at(older, since_ns) or older[-1]).node
+    for term in terms:
+        if term.node == leader or term.is_empty or not since_ns < term.start_ns <= until_ns:
+            continue
+        lasting_ns = term.start_ns + to_ns(MIN_OVERLAP_S)
+        overlaps = overlaps_of(recording, only_running=True)
+        if any(each.start_ns == term.start_ns and lasting_ns <= each.end_ns for each in overlaps):
+            return f"{term.node} became a second leader"
+        return f"{term.node} took over"
+    return ""
+
+
+def _retry(diagram: Diagram | None, fault: FaultPeriod, until_ns: int) -> str:
+    """Return who repeated a request of the failed transaction because the fault hit its receiver, or ""."""
+    sent_before = set()
+    for step in diagram.steps if diagram else ():
+        if not isinstance(step, Arrow) or step.is_answer or not step.transaction:
+            continue
+        request = step.senders, step.receivers, step.label, step.transaction
+        if step.time_ns <= fault.start_ns and list(step.receivers) == fault.row.targets:
+            sent_before.add(request)
+        elif step.time_ns <= until_ns and request in sent_before:
+            return f"{step.senders[0]} retried"
+    return ""
+
+
+# The outcome.
+
+
+def _main_harm(run: StoredRun) -> FoundHarm | None:
+    """Return the lost writes, because nothing is worse, or else the damage of the most important check that has any."""
+    order = list(failed_checks(run))
+    harms = [harm for harm in found_harms(run) if harm.check and harm.damage]
+    return min(harms, key=lambda harm: (harm.counted_as != "lost-writes", order.index(harm.check)), default=None)
+
+
+def _seen_ns(check: CheckResult, harm: FoundHarm | None) -> int:
+    """Return by when the damage had happened. What is overdue was missing until the end."""
+    times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
+    if harm:
+        times_ns += [suspects.miss.read.ended_ns for suspects in harm.causes if suspects.miss]
+    return END_OF_TIME if check.overdue else max(times_ns, default=END_OF_TIME)
+
+
+def _damage_clause(damage: Damage) -> str:
+    """Return "1 transfer was applied twice", or "2 final reads ended with a wrong sum"."""
+    verb = "was" if damage.amount == 1 else "were"
+    if damage.effect.startswith("with "):
+        verb = "ended"
+    return replace(damage, effect=f"{verb} {damage.effect}", out_of=None).text
+
+
+def _finding_clause(recording: Recording, name: str, why: str) -> str:
+    """Return the first sentence of a finding, in the form that continues another sentence."""
+    clause = as_clause(why.partition(". ")[0])
+    if not clause:
+        return f"the check {name} failed"
+    is_plain_word = clause.split(" ")[0].istitle() and not clause.startswith(recording.info.nodes)
+    return clause[0].lower() + clause[1:] if is_plain_word else clause
+
+
+def _verdict_clause(run: StoredRun, verdict: VerdictDocument) -> str:
+    """Return the outcome of a run in which no check has failed. Tolerated damage is part of it."""
+    missed = [threshold for threshold in verdict.thresholds if threshold.result == Verdict.FAIL]
     if verdict.verdict == Verdict.UNKNOWN:
-        return "the run proved neither a pass nor a failure"
-    harms = found_harms(run)
-    if failed := failed_checks(run):
-        return f"the checks found {harms[0].text}" if harms else f"{next(iter(failed))} failed"
-    for threshold in verdict.thresholds:
-        if threshold.result == Verdict.FAIL:
-            return as_clause(unmet_threshold(run, threshold))
-    if verdict.verdict == Verdict.FAIL:
-        return "the run failed"
-    passed = f"{count_text(len(verdict.checks), 'check')} passed"
-    return f"{passed}, with {harms[0].text}" if harms else passed
+        result = "the run proved neither a pass nor a failure"
+    elif missed:
+        return as_clause(unmet_threshold(run, missed[0]))
+    elif verdict.verdict == Verdict.FAIL:
+        return _finding_clause(run.recording, verdict.cause, verdict.why)
+    else:
+        count = len(verdict.checks)
+        result = {0: "no check ran", 1: "the only check passed"}.get(count, f"all {count} checks passed")
+
+    for harm in found_harms(run):
+        if harm.damage:
+            return f"{result}, but {_damage_clause(harm.damage)}"
+    return result

@@ -2,6 +2,8 @@
 
 The report has seven sections: an opening, a sequence diagram, the checks, a timeline, the metrics, why operations were
 not served, and any problems. Other modules choose the words, and this one only lays them out. Widths are in characters.
+
+If a check has failed, this report needs `--all`, and failure.py has the default one.
 """
 
 import sys
@@ -13,18 +15,22 @@ from rich.text import Text
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
 from chaosctl.reports.details.evidence import Explanation, explain_checks
+from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.details.unserved import unserved_tables
 from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.terminal.failure import failure_report
 from chaosctl.reports.terminal.parts import (
     INDENT,
     MAX_TEXT_WIDTH,
     VERDICT_STYLES,
     availability_style,
     command_lines,
+    comparison_block,
     diagram_block,
     facts_table,
+    fault_details,
     headline,
     opening,
     paragraph_of,
@@ -36,10 +42,8 @@ from chaosctl.reports.terminal.parts import (
     wrap_text,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
-from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows
 from chaosctl.reports.wording.commands import run_argument
-from chaosctl.reports.wording.formatting import time_text
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.encodings import use_fallbacks
 from chaosctl.support.text import plural, printable
@@ -58,18 +62,19 @@ def standard_console() -> Console:
 
 
 def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
-    """Print the report. `show_all` adds all facts, thresholds and metrics, and the logs of services."""
+    """Print the report. `show_all` adds all facts, evidence, thresholds and metrics, and the logs of services."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
-    sections = [_opening_section(run, symbols, width, show_all=show_all), ""]
+    if failed_checks(run) and not show_all:
+        console.print(failure_report(summary_of(run), symbols, width), crop=False)
+        return
+
+    sections = [_opening_section(run, symbols, width, show_all=show_all)]
     if diagram := summary_of(run).diagram:
-        sections += [
-            title("sequence"),
-            diagram_block(diagram, symbols, width),
-            paragraph_of(diagram.caption, width),
-            "",
-        ]
-    sections.append(_check_section(run, symbols, width, show_all=show_all))
+        caption = paragraph_of(diagram.caption, width)
+        sections += ["", title("sequence"), diagram_block(diagram, symbols, width), caption]
+    sections += comparison_block(run, symbols, width)
+    sections += ["", _check_section(run, symbols, width, show_all=show_all)]
     sections.append(_timeline_section(run, symbols, console.width))
     if run.metrics:
         sections.append(_metrics_section(run, console.width, show_all=show_all))
@@ -95,28 +100,14 @@ def _opening_section(run: StoredRun, symbols: Symbols, width: int, *, show_all: 
     if summary.description:
         parts += ["", paragraph_of(summary.description, width)]
     if summary.fault_timeline:
-        parts += _fault_timeline_parts(run, summary.fault_timeline, width, show_all=show_all)
-    if show_all or not summary.fault_timeline:
+        parts += ["", steps_table(summary.fault_timeline.table(run.recording), width)]
+    if summary.fault_timeline and not show_all:
+        parts += fault_details(summary.fault_timeline, width)
+    else:
         limit = len(summary.facts) if show_all else MAX_FACTS
         parts.append(facts_table(fact_rows(run, summary.facts, limit), width))
     parts += ["", *(paragraph_of(line, width) for line in (*summary.remarks, *summary.limits))]
     return Group(*parts, *command_lines(summary.reproduction | {"Next": summary.next_command("--html")}))
-
-
-def _fault_timeline_parts(
-    run: StoredRun, fault_timeline: FaultTimeline, width: int, *, show_all: bool
-) -> list[RenderableType]:
-    """Lay out a row for each fault, and then the details of the faults that matter most.
-
-    With `show_all`, the details are left out, because the list of all facts follows.
-    """
-    parts: list[RenderableType] = ["", steps_table(fault_timeline.table(run.recording), width)]
-    if show_all:
-        return parts
-    for entry in fault_timeline.opened:
-        rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
-        parts += ["", paragraph_of(f"In {entry.cells.fault} and after it:", width), facts_table(rows, width)]
-    return parts
 
 
 # The checks and thresholds.
@@ -166,9 +157,8 @@ def _evidence_table(explanation: Explanation, width: int) -> RenderableType:
 
 
 def _passed_checks(names: Sequence[str], symbols: Symbols, width: int) -> RenderableType:
-    text = paragraph_of(f"passed: {', '.join(names)}", width, sign=symbols.verdicts["pass"])
-    text.stylize(VERDICT_STYLES["pass"], 0, 1)
-    return text
+    sign = Text(symbols.verdicts["pass"], style=VERDICT_STYLES["pass"])
+    return Text.assemble(sign, wrap_text(f" passed: {', '.join(names)}", width - 1, "  "), overflow="ignore")
 
 
 # The timeline.

@@ -1,6 +1,6 @@
 """The headline, paragraphs and tables that open the report of a run in a terminal.
 
-`screen.py` puts them together for the first screen, and `full.py` for the full report.
+`screen.py` puts them together for the first screen, `failure.py` for a failed check, and `full.py` for the full report.
 
 Everything is Rich `Text`, never markup, so brackets in a node's output are not interpreted. Colour always comes with a
 symbol or word that says the same.
@@ -14,10 +14,15 @@ from rich.cells import cell_len
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details.log_quotes import Quotes
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
+from chaosctl.reports.summary.answers import CONSISTENCY
+from chaosctl.reports.summary.incidents import comparison_table
+from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import Summary
+from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import LEFT_OUT
 from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
@@ -50,33 +55,41 @@ def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
     return text
 
 
-def opening(summary: Summary, symbols: Symbols, width: int) -> Iterator[RenderableType]:
-    """Yield how both reports begin: the verdict, the answers and other rows, and the reasons with their evidence."""
+def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = False) -> Iterator[RenderableType]:
+    """Yield how all reports begin: the verdict, what happened, the answers and other rows, and the reasons.
+
+    `is_brief` is for the report of a failure, which has no metrics, and explains the failed checks further down.
+    """
     first = headline(summary, symbols)
     tested = f"    {summary.tested}"
     if first.cell_len + len(tested) <= width:
-        yield from (first.append(tested), "")
+        yield first.append(tested)
+    elif first.cell_len <= width:
+        yield Group(first, paragraph_of(summary.tested, width))
     else:
-        if first.cell_len > width:
-            first = Text("\n", overflow="ignore").join(first.divide([first.plain.rfind("  ")]))
-        yield from (first, paragraph_of(summary.tested, width), "")
+        yield Group(*first.divide([first.plain.rfind("  ")]), paragraph_of(summary.tested, width))
+    yield ""
+    if summary.verdict == "fail":  # After any other verdict, the list of facts tells the same.
+        yield Group(paragraph_of(summary.sentence, width), "")
 
-    yield from _summary_rows(summary, symbols, width)
-    if summary.reasons:
-        yield from ("", *(paragraph_of(reason, width) for reason in summary.reasons))
+    rows, reasons = (summary.main_rows, summary.hints) if is_brief else (summary.rows, summary.reasons)
+    yield from named_rows(rows, symbols, width, is_expected=summary.is_expected)
+    if reasons:
+        yield from ("", *(paragraph_of(reason, width) for reason in reasons))
     for quotes in summary.quotes:
         yield from ("", _quotes_block(quotes, width))
     if summary.doubts:
         yield from ("", *(paragraph_of(doubt, width, sign="!") for doubt in summary.doubts))
 
 
-def _summary_rows(summary: Summary, symbols: Symbols, width: int) -> Iterator[Text]:
-    """Lay out names and texts in two columns. A row without a result does not repeat the name above it."""
-    column = INDENT + min(width // 3, max(len(row.name) for row in summary.rows)) + COLUMN_GAP
+def named_rows(rows: Sequence[SummaryRow], symbols: Symbols, width: int, *, is_expected: bool) -> Iterator[Text]:
+    """Lay out names and texts in two columns. Only the row of a threshold repeats the name above it."""
+    column = INDENT + min(width // 3, max(len(row.name) for row in rows)) + COLUMN_GAP
     previous_name = ""
-    for row in summary.rows:
-        style = verdict_style(row.result, is_expected=summary.is_expected) if row.result else ""
-        label = "" if row.name == previous_name and not row.result else row.name
+    for row in rows:
+        style = verdict_style(row.result, is_expected=is_expected) if row.result else ""
+        is_continued = row.name == previous_name and (row.name == CONSISTENCY or not row.result)
+        label = "" if is_continued else row.name
         previous_name = row.name
         name = f"{symbols.verdicts.get(row.result, ' ')} {label} ".ljust(column)
         text = wrap_text(row.text, width - len(name)).replace("\n", "\n" + " " * column)
@@ -142,6 +155,26 @@ def steps_table(steps: Sequence[StepRow], width: int) -> RenderableType:
     return Group(headings, *rows)
 
 
+def fault_details(fault_timeline: FaultTimeline, width: int) -> Iterator[RenderableType]:
+    """Yield what happened during the faults that matter most, each below an empty line."""
+    for entry in fault_timeline.opened:
+        rows = [(time_text(detail.time_ns), detail.text) for detail in entry.details]
+        yield from ("", paragraph_of(f"In {entry.cells.fault} and after it:", width), facts_table(rows, width))
+
+
+def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[RenderableType]:
+    """Lay out the expected and the found data below an empty line, if a finding has any."""
+    table = comparison_table(run, symbols)
+    if not table:
+        return []
+    headings, *rows = table
+    indented_rows = [[" " * INDENT + name, *cells] for name, *cells in rows]
+    alignments = "<" + ">" * (len(headings) - 2) + "<"
+    lines = table_rows([headings, *indented_rows], alignments, width, indent=0, gap=COLUMN_GAP + 1)
+    lines[0].stylize("bold")
+    return ["", *lines]
+
+
 def verdict_style(verdict: str, *, is_expected: bool) -> str:
     """Return the style for the verdict of a run or of a check. A failure that the experiment expects is not red."""
     if is_expected and verdict != "pass":
@@ -157,7 +190,7 @@ def availability_style(sign: str, symbols: Symbols) -> str:
 # Layout.
 
 
-def paragraph_of(text: str, width: int, sign: str = " ") -> Text:
+def paragraph_of(text: str, width: int, sign: str = " ") -> RenderableType:
     """Wrap and indent a paragraph, with a `sign` in the margin. `width` includes the indent."""
     return Text(f"{sign} " + wrap_text(text, width - INDENT).replace("\n", "\n  "), overflow="ignore")
 

@@ -4,8 +4,6 @@ The *first screen* is a report that should fit a terminal without scrolling. The
 its sections. To make it fit, we shorten only the section that tells what happened.
 """
 
-from dataclasses import replace
-
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
@@ -14,7 +12,6 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.reports.details.tables import problem_lines
 from chaosctl.reports.searches import baseline_text
-from chaosctl.reports.sequence.steps import Note
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.facts import fact_rows
@@ -83,12 +80,8 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
             limit = max(limit, MIN_OUTLINE_ROWS)
         return Group("", parts.outline_block(outline, outline.shortened(limit), symbols, width), "")
 
-    if summary.verdict == "fail" and (diagram := summary.diagram):
-        last = diagram.steps[-1]
-        if isinstance(last, Note) and last.kind == "violation":
-            # Drop the note of the violation, because the screen already gives the reason for the verdict.
-            steps = replace(diagram, steps=diagram.steps[:-1])
-            return Group("", parts.diagram_block(steps, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
+    if summary.verdict == "fail" and (diagram := summary.failure_diagram):
+        return Group("", parts.diagram_block(diagram, symbols, width, max(limit, MIN_DIAGRAM_ROWS)), "")
 
     if (fault_timeline := summary.fault_timeline) and len(fault_timeline.shown) > MIN_TIMELINE_ROWS:
         return Group("", parts.steps_table(fault_timeline.table(summary.run.recording, limit), width), "")

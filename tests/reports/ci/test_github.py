@@ -42,8 +42,8 @@ def test_annotations_point_at_unmet_lines(store):
     assert places == [
         "error file=a%2Cb.toml,line=5,title=availability (faults)",
         "warning file=a%2Cb.toml,line=8,title=takeover-time",
-        "warning file=a%2Cb.toml,line=2,title=progress",
         "error file=a%2Cb.toml,line=2,title=election-safety",
+        "warning file=a%2Cb.toml,line=2,title=progress",
     ]
     # Percent signs are escaped: GitHub unescapes them.
     assert "94 %25, threshold: at least 95 %25" in annotations[0]
