@@ -99,7 +99,9 @@ def _result_of(run: StoredRun, game: Game, results: Path) -> Result:
     screen.render(run, console)
     options = ["--simulate"] if game.is_simulated else []
     command = run_command(game.file.path, *options, results=results)
-    return Result(summary_of(run).label, report.getvalue(), game.file.path.read_text(encoding="utf-8"), command)
+    file = game.file.path.read_text(encoding="utf-8")
+    why_unknown = printable(run.verdict.why_without_advice) if run.verdict else ""
+    return Result(summary_of(run).label, report.getvalue(), file, command, why_unknown)
 
 
 @contextmanager

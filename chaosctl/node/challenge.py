@@ -32,6 +32,11 @@ class Played(NamedTuple):
     """
     damage: Sequence[Any] = ()
     """Each `Damage` that the report would state if the player finished now, with `amount`, `unit` and `effect`."""
+    choices: Sequence[Any] = ()
+    """For each value that single-decree Paxos has chosen, the acceptance that first completed a quorum for it.
+
+    Each has `ballot` and `value`. No node knows that moment, so `events` does not have it.
+    """
 
     def reported(self, event: str) -> list[dict[str, Any]]:
         """Return the fields of each event with this name, with its `node` and its `time`."""
@@ -71,3 +76,5 @@ class Remedy(NamedTuple):
     """The changes to the experiment that give the other design, each written as an argument of `--set`."""
     messages: Mapping[str, str] = {}
     """Maps types of messages to their counterparts in the other design, for the moves that wait for a message."""
+    automates: Sequence[str] = ()
+    """The commands of an operator that the other design makes needless. They are left out of the replay."""

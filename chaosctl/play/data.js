@@ -5,23 +5,35 @@
 const HIGHLIGHT_S = 1.5; // Of the player's time, so a change stays marked while time stands still.
 const LOG_COLUMNS = 4;
 
-let lastSeen = new Map(), lastSeenNs = 0;
+// For the game and for a remedy, the values that the page has shown in each cell, oldest first.
+const pasts = { game: new Map(), remedy: new Map() };
+const shownPast = () => (frame.comparison?.shows_remedy ? pasts.remedy : pasts.game);
+const cellId = (node, item, key) => JSON.stringify([node, item.name, key]);
+let pastRemedy;
 
-// Gives each cell its classes. A cell has changed if it differs from the last picture, or was not in it.
+// Gives each cell its classes, and the text that it has overwritten.
 function markCells() {
-  const seen = new Map(), isFirst = !lastSeen.size || frame.now_ns < lastSeenNs;
+  if (pastRemedy !== frame.comparison?.remedy) pasts.remedy.clear();
+  pastRemedy = frame.comparison?.remedy;
+  const past = shownPast(), isFirst = !past.size;
+  for (const values of past.values()) {
+    while (values.at(-1)?.sinceNs > frame.now_ns) values.pop(); // The player has gone back in time.
+  }
+  past.set("", []); // Even a picture without cells counts as the first.
   for (const node of picture.nodes) {
     for (const item of node.items) {
       for (const cell of item.cells) {
-        const id = JSON.stringify([node.name, item.name, cell.key]), text = `${cell.term} ${cell.text}`, last = lastSeen.get(id);
-        const changedNs = isFirst ? -Infinity : last?.text === text ? last.changedNs : frame.now_ns;
-        seen.set(id, { text, changedNs });
-        const marks = { changed: frame.now_ns - changedNs < HIGHLIGHT_S * 1e9 * frame.pace, unsynced: cell.is_unsynced, locked: cell.is_locked, committed: cell.is_committed };
+        const id = cellId(node.name, item, cell.key), values = past.get(id) ?? [], { text, term } = cell;
+        if (values.at(-1)?.text !== text || values.at(-1).term !== term) values.push({ text, term, sinceNs: frame.now_ns, isFirst });
+        past.set(id, values);
+        const now = values.at(-1), changed = !now.isFirst && frame.now_ns - now.sinceNs < HIGHLIGHT_S * 1e9 * frame.pace;
+        const marks = { changed, unsynced: cell.is_unsynced, locked: cell.is_locked, committed: cell.is_committed };
         cell.classes = ["cell", ...Object.keys(marks).filter((mark) => marks[mark]).map((mark) => `is-${mark}`)].join(" ");
+        // A single value, such as a term or a count, is the state of the protocol and no stored data.
+        if (item.shape !== "value") cell.overwritten = values.findLast((value) => value.text !== text)?.text;
       }
     }
   }
-  [lastSeen, lastSeenNs] = [seen.set("", {}), frame.now_ns];
 }
 
 function drawItems(list, items) {
@@ -30,9 +42,10 @@ function drawItems(list, items) {
     add(line, "span", {}, name);
     const values = add(line, "div");
     if (!cells.length) add(values, "small", {}, "none");
-    for (const { key, text, classes, is_locked, note } of cells) {
+    for (const { key, text, classes, is_locked, note, overwritten } of cells) {
       const cell = add(values, "span", { class: classes });
       if (key) add(cell, "small", {}, text ? `${key}: ` : key);
+      if (overwritten) add(cell, "s", {}, overwritten);
       add(cell, "span", {}, is_locked ? `${text}, locked` : text);
       if (note) add(cell, "small", {}, ` (${note})`);
     }
@@ -41,11 +54,11 @@ function drawItems(list, items) {
 }
 
 function drawClientCard(list) {
-  const [answers, lines] = frame.card;
+  const [answers, lines, , failedRequests] = frame.card;
   if (!answers.length) add(list, "p", { class: "answer" }, "Nobody has asked yet.");
-  for (const [kind, part] of [["answer", answers], ["finding", lines]]) {
-    for (const [text, isHarm] of part) add(list, "p", { class: isHarm ? `${kind} is-harm` : kind, title: text }, text);
-  }
+  for (const [text, hasFailed] of answers) add(list, "p", { class: hasFailed ? "answer is-unavailable" : "answer", title: text }, text);
+  if (failedRequests) add(list, "p", { class: "finding is-unavailable" }, failedRequests);
+  for (const [text, isHarm] of lines) add(list, "p", { class: isHarm ? "finding is-harm" : "finding", title: text }, text);
 }
 
 function drawTimeouts(list, timeouts) {
@@ -81,7 +94,10 @@ function drawLog(parent, name, logs) {
     add(row, "th", {}, node);
     for (const index of indexes) {
       const cell = item.cells.find((each) => each.key === index);
-      const box = add(row, "td", cell && { class: `${cell.classes} colour-${(cell.term ?? 0) % COLOURS}`, title: cell.text });
+      const box = add(row, "td", cell && { class: `${cell.classes} colour-${(cell.term ?? 0) % COLOURS}`, title: `${cell.text} (${cell.note})` });
+      const truncated = index > item.count ? shownPast().get(cellId(node, item, index))?.at(-1)?.text : "";
+      const overwritten = cell ? cell.overwritten : truncated;
+      if (overwritten) add(box, "s", {}, overwritten);
       if (cell) add(box, "span", {}, cell.text);
     }
     add(row, "th", {}, item.count < longest ? `${longest - item.count} behind` : "");

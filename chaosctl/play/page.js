@@ -8,7 +8,7 @@ const REWIND_S = 0.5;
 const LANE = { width: 330, left: 36, height: 19 };
 const STAGE = { width: 1000, height: 560, card: 272, radius: 23, top: 185 }; // The clients' card is above `top`.
 const CLIENTS = { x: STAGE.width / 2, y: 130 };
-const COLOURS = 7; // Of terms. None is red, which means harm or an outage.
+const COLOURS = 4; // Of terms: see report.css.
 
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
@@ -288,8 +288,6 @@ function drawRemedies() {
   const names = isWorthIt && (frame.has_moves || frame.comparison) && frame.remedies.length ? ["", ...frame.remedies] : [];
   const shown = frame.comparison?.shows_remedy ? frame.comparison.remedy : "";
   redraw("remedies", [names, shown], (line) => {
-    if (line.dataset.shown !== shown) lastSeen.clear(); // The data of another run has not "just changed".
-    line.dataset.shown = shown;
     if (names.length) add(line, "small", {}, "Your moves");
     for (const name of names) {
       const button = add(line, "button", { "aria-current": name === shown }, name || "as played");
@@ -336,11 +334,13 @@ function drawForecast(line) {
   }
 }
 
-function drawResult({ verdict, report, file, command }) {
+function drawResult({ verdict, report, file, command, why_unknown }) {
   $("result").hidden = false;
   $("result").className = verdict;
   $("result-verdict").textContent = verdict;
-  $("report").hidden = false;
+  // The report of an unknown verdict gives advice about the file, so the player first gets only the reason.
+  $("result-why").textContent = why_unknown;
+  Object.assign($("full-report"), { hidden: false, open: !why_unknown });
   $("report").textContent = report;
   $("saved").hidden = !file;
   $("command").textContent = command;

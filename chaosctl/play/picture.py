@@ -103,7 +103,7 @@ class Period(NamedTuple):
 
 
 class TimelineLine(NamedTuple):
-    """One fact, or several with the same text. `kind` is the `Fact.kind`, such as "event" or "fault"."""
+    """One fact, or several with the same text. `kind` is the `Fact.kind`, such as "fault", or else "player"."""
 
     time_ns: int
     text: str
@@ -166,7 +166,7 @@ class Painter:
 
         ready_ns = first_served_ns(rows)
 
-        facts = [*timeline.key_steps(), *facts_about_nodes(recording)]
+        facts: list[Fact | TimelineLine] = [*timeline.key_steps(), *facts_about_nodes(recording)]
         if player_send_times_ns:  # The player's few operations cannot show an outage.
             facts += self._key_messages(rows_between(rows.messages, min(player_send_times_ns), now_ns))
             facts += self._player_operations(rows, now_ns, player_send_times_ns)
@@ -239,19 +239,15 @@ class Painter:
         for (time_ns, sender, words), nodes in receivers.items():
             yield Fact(time_ns, f"{sender} → {', '.join(nodes)}: {words}")
 
-    def _player_operations(self, rows: Rows, now_ns: int, player_send_times_ns: Set[int]) -> Iterator[Fact]:
-        """Yield a line for each operation that the player has sent, and a line for its answer.
-
-        The lines have the kind "recovery", which the page highlights as it does the player's faults.
-        """
+    def _player_operations(self, rows: Rows, now_ns: int, player_send_times_ns: Set[int]) -> Iterator[TimelineLine]:
+        """Yield a line for each operation that the player has sent, and a line for its answer."""
         operations = rows_between(rows.operations, min(player_send_times_ns), now_ns)
         for call in calls_of(Recording(self._info, operations)):
             if call.invoked.time in player_send_times_ns:
-                yield Fact(
-                    call.invoked.time, f"you send {call.node}: {typed_words(call, self._workload)}", (), "recovery"
-                )
+                request = typed_words(call, self._workload)
+                yield TimelineLine(call.invoked.time, f"you send {call.node}: {request}", "player")
                 if call.completed:
-                    yield Fact(call.ended_ns, f"{call.node}: {exchange_words(call, self._workload)}", (), "recovery")
+                    yield TimelineLine(call.ended_ns, f"{call.node}: {exchange_words(call, self._workload)}", "player")
 
     def _flights(self, rows: Rows, now_ns: int) -> Iterator[Flight]:
         """Yield the messages around this time, so that the page can move them until it gets the next picture."""
@@ -288,14 +284,14 @@ def _form_of(message: MessageRow) -> bytes:
     return message.type.encode() + bytes(message.body).translate(None, b"0123456789")
 
 
-def _folded_lines(facts: list[Fact]) -> list[TimelineLine]:
+def _folded_lines(facts: list[Fact | TimelineLine]) -> list[TimelineLine]:
     """Return the lines of the timeline.
 
     Facts with the same text share one line, which ends in "(3 times)", for example. A fact that is no plain event, such
     as a move or an answer to the player, ends this folding, so that later repeats get a new line.
     """
-    groups: list[list[Fact]] = []
-    open_groups: dict[str, list[Fact]] = {}
+    groups: list[list[Fact | TimelineLine]] = []
+    open_groups: dict[str, list[Fact | TimelineLine]] = {}
     for fact in sorted(facts, key=attrgetter("time_ns")):
         if fact.kind != "event":
             open_groups = {}

@@ -62,12 +62,12 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
 
 
 def plan_with_remedy(game: Game, remedy: Remedy, end_ns: int, tables: MoveTables) -> Plan | None:
-    """Return a plan that makes the same moves with the remedy applied.
+    """Return a plan that makes the same moves with the remedy applied, without the commands that it automates.
 
     Return None if a fault needs a node, a message or a command that the new design lacks. An operation for a missing
     node is no obstacle: a client is free to choose its node, so the operation goes to the first node instead.
     """
-    faults = deepcopy(tables.faults)
+    faults = [deepcopy(fault) for fault in tables.faults if fault.get("command") not in remedy.automates]
     for fault in faults:
         for selector in (fault.get("when"), fault.get("match")):
             if selector and selector.get("message") in remedy.messages:

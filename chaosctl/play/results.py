@@ -12,6 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
+from chaosctl.analysis.history.choices import first_choices
 from chaosctl.analysis.history.files.recorder import Rows
 from chaosctl.analysis.history.files.stored_run import StoredExperiment, StoredRun
 from chaosctl.analysis.history.recording import Recording
@@ -49,7 +50,9 @@ class JudgedGame(NamedTuple):
         """Return the verdict with one reason. A failure of consistency takes precedence over other reasons."""
         summary = self.summary()
         verdict = self.run.verdict.verdict
-        if summary.reasons and summary.consistency.result != "fail":
+        if verdict == "unknown":  # The advice is about keys of a file, which a player cannot change.
+            why = self.run.verdict.why_without_advice
+        elif verdict == "fail" and summary.reasons and summary.consistency.result != "fail":
             why = summary.reasons[0]
         else:
             why = summary.consistency.value
@@ -102,6 +105,8 @@ class ClientCard(NamedTuple):
     answers: list[CardLine]
     lines: list[CardLine]
     is_met: bool = False
+    failed_requests: str = ""
+    """A sentence that counts the failed requests, if `answers` is too short to show them all."""
 
 
 def client_card(view: ShownRun, now_ns: int) -> ClientCard:
@@ -112,19 +117,22 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
         CardLine(f"{call.node}: {exchange_words(call, view.plan.workload)}", _is_unserved(call))
         for call in calls[-MAX_ANSWERS:]
     ]
-    lines = []
+    lines: list[CardLine] = []
+    failed_requests = ""
     ready_ns = first_served_ns(view.rows)
     unserved = [call for call in calls if _is_unserved(call) and call.ended_ns >= ready_ns]
     if unserved and len(calls) > MAX_ANSWERS:
-        lines.append(CardLine(f"Not served: {len(unserved)} of {len(calls)} operations.", is_harm=True))
+        failed_requests = f"{len(unserved)} of {len(calls)} requests failed or timed out."
     pattern = view.plan.subject.pattern
     if not (pattern and view.snapshots):
-        return ClientCard(answers, lines)
+        return ClientCard(answers, lines, failed_requests=failed_requests)
 
     events = rows_between(view.rows.events, 0, now_ns)
     final_tables = view.forecast.final_tables if view.forecast else {}
     damage = view.forecast.damage if view.forecast else ()
-    played = Played(now_ns, options_of(view.plan), calls, events, tables_in(view.snapshots), final_tables, damage)
+    choices = [quorum[-1] for quorum in first_choices(Recording(info, events=events))]
+    tables = tables_in(view.snapshots)
+    played = Played(now_ns, options_of(view.plan), calls, events, tables, final_tables, damage, choices)
     is_met = False
     try:
         with converting_errors():
@@ -134,7 +142,8 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     except ChaosctlError as bug:  # A bug in the pattern's challenge or card must not end the game.
         lines.append(CardLine(printable(f"cannot be shown: {bug}")))
     lines.sort(key=lambda line: not line.is_harm)  # Harm comes first.
-    return ClientCard(answers, lines[:MAX_CARD_LINES], is_met)
+    room = MAX_CARD_LINES - 1 if failed_requests else MAX_CARD_LINES
+    return ClientCard(answers, lines[:room], is_met, failed_requests)
 
 
 def _is_unserved(call: Call) -> bool:

@@ -109,6 +109,8 @@ class Result(msgspec.Struct):
     report: str
     file: str = ""
     command: str = ""
+    why_unknown: str = ""
+    """The reason for an unknown verdict, without the report's advice about keys of the file."""
 
 
 class ShownFault(NamedTuple):

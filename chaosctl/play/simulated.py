@@ -12,7 +12,7 @@ replaces the list `game.moves`, and interrupts the simulation that is running. T
 """
 
 import time
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from operator import attrgetter
@@ -26,7 +26,7 @@ from chaosctl.play.game import Game, opening_ns
 from chaosctl.play.moves import Move, MoveRefused, MoveTables, PlayerCommand
 from chaosctl.play.picture import MAX_FLIGHT_NS
 from chaosctl.play.remedies import plan_of_costs, plan_with_remedy, remedies_of, with_remedy
-from chaosctl.play.results import JudgedGame
+from chaosctl.play.results import JudgedGame, client_card
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.hosting import host_simulation_in_memory
 from chaosctl.runner.plan import Plan
@@ -126,6 +126,8 @@ class Simulated(Engine):
         """The two runs of the comparison: as played, and with the remedy."""
         self._running_status = RunStatus()
         """The status of what the main thread runs now: `_newest`, a forecast or a side. A move interrupts it."""
+        self._met_ns: int | None = None
+        """When the challenge was met. The game pauses there once, and again only after a rewind or an undo."""
 
     @property
     def waits_for(self) -> str:
@@ -142,7 +144,10 @@ class Simulated(Engine):
             as_played, cured = self._sides
             side = cured if self.comparison.shows_remedy else as_played
             return side.view(self.now_ns)
-        return super().view()._replace(snapshots=self._shown.snapshot_log.at(self.now_ns))
+        return self._game_at(self.now_ns)
+
+    def _game_at(self, time_ns: int) -> ShownRun:
+        return super().view()._replace(snapshots=self._shown.snapshot_log.at(time_ns))
 
     # How the threads agree on which simulation is wanted.
 
@@ -252,9 +257,12 @@ class Simulated(Engine):
         played, cured = sides
         rows = [(name, played.column[name], cured.column[name]) for name in played.column]
         change = f"set {' and '.join(remedy.settings)}" if remedy.settings else "remove system.broken"
+        note = f"In a file, {change}."
+        if remedy.automates:
+            note = f"This design needs no {' or '.join(remedy.automates)}, so the replay has none. {note}"
         self._sides = sides
         self.comparison = RemedyComparison(
-            label, rows, printable(f"In a file, {change}."), start_ns=start_ns, end_ns=end_ns - 1, left_at_ns=now_ns
+            label, rows, printable(note), start_ns=start_ns, end_ns=end_ns - 1, left_at_ns=now_ns
         )
 
     def _judge(self, plan: Plan, moves: list[Move], watch_from_ns: int | None = None) -> JudgedGame | None:
@@ -311,11 +319,36 @@ class Simulated(Engine):
         if is_better and newest.shows(self.game.moves, self.now_ns):
             self._shown = newest
             self.rows = newest.recorder.rows()
+        before_ns = self.now_ns
         if not (self.is_paused or self.waits_for):
             self._go_forward_to(self.now_ns + round(elapsed_s * self.pace * NS_PER_S))
+        if not self.comparison:
+            self._pause_if_challenge_is_met(before_ns)
         if newest.has_hit_limit and self._is_wanted(newest.moves) and self.now_ns >= newest.reached_ns - NS_PER_MS:
             self.end()  # These moves lead no further. The report on the saved file will explain why.
         super().advance()
+
+    def _pause_if_challenge_is_met(self, since_ns: int) -> None:
+        """Pause in the first millisecond since `since_ns` in which the player has met the challenge, if there is one.
+
+        At full speed, much happens between two pictures, so the next one may no longer show what met the challenge.
+        """
+
+        def is_met(time_ns: int) -> bool:
+            return client_card(self._game_at(time_ns), time_ns).is_met
+
+        if self._met_ns is not None and since_ns >= self._met_ns:
+            return
+        self._met_ns = None
+        pattern = self.game.plan.subject.pattern
+        has_challenge = pattern is not None and pattern.challenge is not None
+        if self.waits_for or not has_challenge or not is_met(self.now_ns):
+            return
+        times_ns = [*range(since_ns, self.now_ns, NS_PER_MS), self.now_ns]
+        self._met_ns = times_ns[bisect_left(times_ns, True, hi=len(times_ns) - 1, key=is_met)]
+        if self.game.moves:  # A load may meet the challenge by itself.
+            self.now_ns = self._met_ns
+            self.is_paused = True
 
     def move(self, command: PlayerCommand) -> None:
         if self.comparison:

@@ -119,8 +119,14 @@ class Page:
     def _run_for(self, length_ms: int) -> None:
         """Let exactly this time pass, however late the click comes that stops it."""
         end_ns = self.player.frame()["now_ns"] + length_ms * 10**6
-        self.toggle_time()
-        wait_for(lambda: self.player.frame()["now_ns"] >= end_ns)
+
+        def has_passed() -> bool:
+            frame = self.player.frame()
+            if frame["is_paused"]:  # At first, and again when the challenge is met.
+                self.player.post("time", action="pause")
+            return bool(frame["now_ns"] >= end_ns)
+
+        wait_for(has_passed)
         self.player.post("time", action="stop", value=end_ns / 1e9)
 
     def click(self, *selectors: str) -> None:

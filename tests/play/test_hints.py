@@ -1,5 +1,7 @@
 """Each hint meets its challenge whenever it is played, and the clients' card agrees with the verdict."""
 
+import re
+
 import pytest
 
 from chaosctl.patterns import PATTERNS, load_pattern
@@ -8,7 +10,8 @@ from chaosctl.play.moves import PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.support.units import NS_PER_MS
 from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
-from tests.play.hints import HINTS
+from tests.play.hints import HINTS, send
+from tests.play.player import wait_for
 
 
 def play(engine, steps):
@@ -22,7 +25,7 @@ def play(engine, steps):
 
 
 def shows_harm_to_data(engine):
-    return any(line.is_harm and "Not served" not in line.text for line in card_of(engine).lines)
+    return any(line.is_harm for line in card_of(engine).lines)
 
 
 def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
@@ -69,3 +72,50 @@ def test_the_timeline_tells_the_step_that_meets_the_challenge(pattern, words):
             engine.rows, engine.now_ns, engine.now_ns, player_send_times_ns=sent_ns
         )
     assert any(words in text for _time_ns, text, _kind in picture.timeline)
+
+
+@pytest.mark.thorough
+def test_a_game_pauses_once_in_the_millisecond_in_which_its_challenge_is_met():
+    with simulating("raft") as engine:
+        go_to(engine, 2000)
+        play(engine, HINTS["raft"].steps[:-1])
+        engine.control(PlaybackControl("speed", 1))
+        engine.control(PlaybackControl("pause"))
+        wait_for(lambda: engine.advance() or engine.is_paused)
+        second_entries = [row for row in engine.rows.events if row.event == "appended" and row.fields["index"] == 2]
+        _isolated, overwriting = (row for row in second_entries if row.node == second_entries[0].node)
+        assert 0 <= engine.now_ns - overwriting.time < NS_PER_MS
+
+        engine.control(PlaybackControl("pause"))
+        wait_for(lambda: engine.advance() or engine.is_paused or engine.now_ns > overwriting.time + NS_PER_MS)
+        assert not engine.is_paused
+
+
+@pytest.mark.thorough
+def test_automatic_failover_does_without_the_players_promotion():
+    with simulating("leader-workers") as engine:
+        go_to(engine, 2000)
+        play(engine, HINTS["leader-workers"].steps)
+        try_remedy(engine, "with automatic failover")
+        assert {row.kind for row in engine.view().rows.faults} == {"crash"}
+        assert any(row.event == "promoted" for row in engine.view().rows.events)
+
+
+@pytest.mark.thorough
+def test_the_card_of_paxos_names_the_first_ballot_even_if_its_proposer_never_learned_of_the_choice():
+    with simulating("paxos") as engine:
+        go_to(engine, 2000)
+        crash = PlayerCommand("arm", ["n1"], "message accepted")
+        play(engine, [crash, send("n1", "propose", 1), 500, send("n3", "propose", 2), 500])
+        assert [line.text for line in card_of(engine).lines] == ["One value is chosen: 1 in ballot 1.n1."]
+
+
+@pytest.mark.ci_rows(1)
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", HINTS)
+def test_a_player_who_leaves_the_hint_gets_no_advice_about_keys(pattern):
+    with simulating(pattern) as engine:
+        go_to(engine, 2000)
+        play(engine, [PlayerCommand("crash", ["n1"]), 300])
+        wait_for_verdict(engine)
+        assert not re.search(r"`|\[\w+\]|--set|\b(workload|system|expect|faults)\.\w", engine.forecast.why)

@@ -68,7 +68,7 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         browser.refresh()
         page.wait_for_text("#faults", f"{leader} is down")
 
-        page.click("#all-moves", "#undo")
+        page.click("#undo", "#all-moves")
         wait_for(lambda: page.texts(".node.leader .name") == [leader] and not page.texts(".node.down"))
         stopped_s = float(page.wait_for_text("#clock", r"([\d.]+) s")[1])
         page.click("#step", "#step", "#step")
@@ -86,7 +86,7 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         page.wait_for_text("#alarm.is-raised", "n4 and n5 each believe that they lead")
         assert len(page.texts(".link.is-cut")) == 6
 
-        page.click("#pause")
+        player.post("time", action="stop", value=player.frame()["now_ns"] / 1e9)
         now_ns = wait_for(lambda: (frame := player.frame())["is_paused"] and frame["now_ns"])
         forecast = wait_for(lambda: (each := player.frame()["forecast"]) and each["time_ns"] == now_ns and each)
         page.wait_for_text("#forecast", re.escape(f"FAIL. {forecast['why']}"))
@@ -191,6 +191,8 @@ def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser
             page.follow(hint.steps)
             page.wait_for_text("#goal", "Challenge met")
             page.wait_for_text("#forecast", hint.verdict.upper())
+            if pattern in ("raft", "eventual"):
+                assert page.texts("#logs s, .item s"), "the overwritten value is still there"
             remedy, verdict = next(iter(hint.remedies.items()))
             assert list(page.cure(remedy)) == ["", "harm", "downtime", "price"]
             page.wait_for_text("#forecast", verdict.upper())

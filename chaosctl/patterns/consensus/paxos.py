@@ -565,12 +565,11 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
 
 
 def chosen_values(played: Played) -> Iterator[CardLine]:
-    """Yield the value that each ballot has chosen. It must always be the same."""
-    values = {ballot_text(event["ballot"]): str(event["value"]) for event in played.reported("chosen_seen")}
-    choices = ", and ".join(f"{value} in ballot {ballot}" for ballot, value in values.items())
-    if len(set(values.values())) > 1:
+    """Yield each chosen value with the ballot that chose it first. There must be only one."""
+    choices = ", and ".join(f"{choice.value} in ballot {ballot_text(choice.ballot)}" for choice in played.choices)
+    if len(played.choices) > 1:
         yield CardLine(f"Two values are chosen: {choices}.", is_harm=True)
-    elif values:
+    elif played.choices:
         yield CardLine(f"One value is chosen: {choices}.")
 
 

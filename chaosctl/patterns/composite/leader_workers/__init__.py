@@ -96,7 +96,7 @@ LEADER_WORKERS = Pattern(
     client_card=fate_of_tasks,
     remedies={
         "with a hot standby": Remedy(["system.options.standby=hot"]),
-        "with automatic failover": Remedy(["system.options.switch=automatic"]),
-        "with both": Remedy(["system.options.standby=hot", "system.options.switch=automatic"]),
+        "with automatic failover": Remedy(["system.options.switch=automatic"], automates=["promote"]),
+        "with both": Remedy(["system.options.standby=hot", "system.options.switch=automatic"], automates=["promote"]),
     },
 )
