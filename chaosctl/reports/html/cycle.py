@@ -33,7 +33,7 @@ BACK_EDGE_X = 30
 FOOTER_HEIGHT = 50  # Holds the label of the arrow back to the top.
 
 
-EDGE_COLOURS = {"ww": "#6a1b9a", "wr": "#1565c0", "rw": "#c62828", "time": "#5f6368"}
+EDGE_COLOURS = {"ww": "#1b1b1f", "wr": "#00736b", "rw": "#647a0b", "time": "#5f6368"}
 """The colour of each kind of edge.
 
 The second transaction overwrote a write of the first (ww), read it (wr), overwrote what the first had read (rw), or

@@ -56,7 +56,7 @@ BarRole = Literal["stuck", "involved", "other"]
 
 BAR_COLOURS: dict[BarRole, tuple[str, str]] = {
     "stuck": ("#c62828", "#ffffff"),
-    "involved": ("#ffd54f", "#1a1a1a"),
+    "involved": ("#fbd0cb", "#1a1a1a"),
     "other": ("#dfe3e8", "#1a1a1a"),
 }
 """Background and text colour for each role of an operation in the contradiction."""
@@ -154,7 +154,7 @@ def _legend(contradiction: Counterexample) -> Iterator[str]:
         yield f"Numbers: an order that explains the other operations. It ends with {contradiction.order[-1].state}."
     if contradiction.instead:
         yield f"The operation in red could have answered {' or '.join(contradiction.instead)}."
-    yield "Yellow: operations that contradict the one in red. Dashed: never answered."
+    yield "Pale red, with a thick frame: operations that contradict the one in red. Dashed: never answered."
 
 
 def _role(invoked: Operation, contradiction: Counterexample) -> BarRole:
@@ -266,10 +266,11 @@ def _draw_bar(bar: OperationBar, y: int, xs: list[int]) -> str:
     right = xs[-1 if bar.end is None else bar.end] - 2
     fill, ink = BAR_COLOURS[bar.role]
     dashes = ' stroke-dasharray="4 3"' if bar.end is None else ""
+    frame = 1 if bar.role == "other" else 2.5
     top = y + (LANE_HEIGHT - BAR_HEIGHT) // 2
     return (
         f'<g><rect x="{left}" y="{top}" width="{right - left}" height="{BAR_HEIGHT}" rx="4" fill="{fill}" '
-        f'stroke="#5f6368"{dashes}>{_tooltip(bar.tooltip)}</rect>'
+        f'stroke="#5f6368" stroke-width="{frame}"{dashes}>{_tooltip(bar.tooltip)}</rect>'
         f"{_svg_text(left + 5, top + 16, bar.text, limit=MAX_LABEL_CHARS, colour=ink)}</g>"
     )
 

@@ -92,6 +92,7 @@
       ...(row.senders ? arrowShapes(row, x) : (row.on ?? []).map((at) => noteShape(row.kind, x(at)))),
       ...lines.map((line, number) => element("text", { class: "words", x: left, y: baseline - extra + LINE * number }, line)),
     );
+    if (group.matches(".marked, .evidence, .is-violation")) group.append(path("head", `M${LEFT - 3} ${top + 2}h3v${height - 4}h-3z`));
     return [group, height];
   }
 
@@ -129,7 +130,7 @@
     for (let index = Math.max(1, end - LOG_ENTRIES + 1); index <= end; index++) {
       const term = index <= log.last ? log.terms.findLast(([start]) => start <= index)?.[1] : undefined;
       const isThere = term !== undefined;
-      boxes.push(element("i", isThere ? { class: `term-${term % 4}`, title: `index ${index}, term ${term}` } : {}, isThere ? term : ""));
+      boxes.push(element("i", isThere ? { class: `colour-${term % 4}`, title: `index ${index}, term ${term}` } : {}, isThere ? term : ""));
     }
     return element("span", { class: "log" }, ...boxes, ` ${log.last}`);
   }
