@@ -47,6 +47,8 @@ def printable_json(value: object, limit: int = 80) -> str:
 
 def escape_controls(text: str, *, keep: str = "") -> str:
     """Replace each unprintable character, except those in `keep`, with its Python escape sequence."""
+    if text.isprintable():  # Most text is, and this test is many times faster than the loop.
+        return text
     return "".join(char if char.isprintable() or char in keep else repr(char)[1:-1] for char in text)
 
 

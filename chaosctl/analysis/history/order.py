@@ -23,10 +23,14 @@ _EXIT_ACTOR = "an end"
 
 def rows_in_order(recording: Recording) -> Iterator[Row]:
     """Yield the rows of all four logs in the order in which they happened. Raises BadInput for a damaged log."""
-    logs = recording.faults, recording.operations, recording.events, recording.messages()
-    rows: Iterator[Row] = merge(*logs, key=attrgetter("time"))
-    for _, simultaneous in groupby(rows, key=attrgetter("time")):
+    for _, simultaneous in groupby(rows_by_time(recording), key=attrgetter("time")):
         yield from _in_causal_order(simultaneous)
+
+
+def rows_by_time(recording: Recording) -> Iterator[Row]:
+    """Like `rows_in_order`, but faster, because rows with the same time come log by log."""
+    logs = recording.faults, recording.operations, recording.events, recording.messages()
+    return merge(*logs, key=attrgetter("time"))
 
 
 def body_of(row: MessageRow) -> dict[str, Any]:

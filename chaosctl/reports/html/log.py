@@ -5,7 +5,8 @@ can choose: a click on a line of the timeline shows the steps around its time, a
 steps that the operation caused.
 
 A page has room for MAX_ROWS rows of the run's files. If a run has more, the log keeps an equal number of rows around
-each line of the timeline, with gaps in between. log_steps.py turns the kept rows into arrows and notes.
+the evidence, the faults and the lines of the timeline, with gaps in between.
+log_steps.py turns the kept rows into arrows and notes.
 """
 
 from collections import deque
@@ -16,7 +17,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.order import Row, rows_in_order
+from chaosctl.analysis.history.order import Row, rows_by_time
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
@@ -24,10 +25,9 @@ from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.reports.html.log_steps import steps_of_rows
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Step, join
-from chaosctl.reports.sequence.tracing import MAX_ENTRIES
 
-MAX_ROWS = MAX_ENTRIES
-"""The most rows that a log holds, which is all that `entries_between` reads at once. A message takes two."""
+MAX_ROWS = 16_000
+"""The most rows that a log holds. A message takes two. Drawing a row costs more CPU than simulating it did."""
 
 MAX_LIFELINES = 60
 
@@ -77,7 +77,7 @@ def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row
 
         LogGap(1, 2), [3, 4, 5, 6], LogGap(7, 9), [10, 11, 12, 13], LogGap(14, 20)
     """
-    first_rows = list(islice(rows_in_order(recording), MAX_ROWS + 1))
+    first_rows = list(islice(rows_by_time(recording), MAX_ROWS + 1))
     if len(first_rows) <= MAX_ROWS:
         return [first_rows]
 
@@ -86,7 +86,7 @@ def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row
     parts: list[list[Row] | LogGap] = []
     undecided: deque[Row] = deque()  # The latest rows, which we keep if one of the times follows soon enough.
     keep_until = 0
-    for position, row in enumerate(rows_in_order(recording)):
+    for position, row in enumerate(rows_by_time(recording)):
         while upcoming_ns and upcoming_ns[0] <= row.time:
             upcoming_ns.popleft()
             keep_until = position + rows_per_side
