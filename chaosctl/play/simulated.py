@@ -345,7 +345,7 @@ class Simulated(Engine):
         if self.waits_for or not has_challenge or not is_met(self.now_ns):
             return
         times_ns = [*range(since_ns, self.now_ns, NS_PER_MS), self.now_ns]
-        self._met_ns = times_ns[bisect_left(times_ns, True, hi=len(times_ns) - 1, key=is_met)]
+        self._met_ns = times_ns[bisect_left(times_ns, x=True, hi=len(times_ns) - 1, key=is_met)]
         if self.game.moves:  # A load may meet the challenge by itself.
             self.now_ns = self._met_ns
             self.is_paused = True

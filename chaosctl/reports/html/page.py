@@ -1,7 +1,8 @@
 """The HTML page of a run folder.
 
-For an ordinary run, templates/run.html.j2 shows the verdict, the answers, a sequence diagram beside the timeline,
-charts over time, the evidence, and all metrics. If `explore` made the run, its result renders the page instead.
+For an ordinary run, the first screen of templates/run.html.j2 has the verdict, one sentence, three cards (cards.py),
+and one plot over time (tracks.py and plots.py). The sequence diagram, the evidence and all metrics follow.
+If `explore` made the run, its result renders the page instead.
 
 This module collects the values for the template. `render_template` copies the CSS and JavaScript into the page, so
 that the page is a single file.
@@ -21,10 +22,12 @@ from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.reports.details import tables, unserved
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.logs import merged_logs
-from chaosctl.reports.html import cycle, lanes, plots
-from chaosctl.reports.html.plots import MAX_BANDS, Scale, fault_bands
+from chaosctl.reports.html import cards, cycle, lanes, plots, tracks
+from chaosctl.reports.html.plots import Scale
 from chaosctl.reports.html.sequence import figure_of_run
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.searches.search_result import read_search_result
@@ -33,15 +36,18 @@ from chaosctl.reports.timeline.facts import LEFT_OUT, Fact, fact_rows
 from chaosctl.reports.timeline.steps import step_headings
 from chaosctl.reports.wording.formatting import glue_units, time_text
 from chaosctl.reports.wording.symbols import UNICODE
+from chaosctl.support import garbage_collector
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 
 TEMPLATES = Path(__file__).parent / "templates"
 
 MAX_TIMELINE_LINES = 100
+MAX_KEY_TIMES = 100
 MAX_LOG_LINES = 10_000
 
 
+@garbage_collector.paused()
 def render(run: StoredRun) -> str:
     """Return the self-contained HTML page of a run. If `explore` made the run, the page has its findings."""
     result = read_search_result(run.folder)
@@ -85,7 +91,6 @@ def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(max(1, phases.end_ns))
     summary = summary_of(run)
-    has_true_times = not run.recording.info.setup.is_counterexample
 
     fault_timeline = summary.fault_timeline
     if fault_timeline:  # Real programs under faults get an entry for each fault, in place of the list of facts.
@@ -96,10 +101,10 @@ def _run_page(run: StoredRun) -> str:
         times_ns = [fact.time_ns for fact in facts]
         timeline = _linked_fact_rows(run, facts)
 
-    operations = plots.latency_plot(run, scale)
+    operations = plots.latency_plot(run.recording, scale)
     clickable = []
     for group in operations.groups:
-        clickable += [point.call for point in group.drawn if point.call]
+        clickable += [point.call for point in group.drawn]
 
     explanations = explain_checks(run)
     drawings = [Markup(drawing_of(run.recording, one.check) or "") for one in explanations]  # noqa: S704 - escaped.
@@ -110,7 +115,7 @@ def _run_page(run: StoredRun) -> str:
         run=run,
         summary=summary,
         timeline=timeline,
-        diagram=figure_of_run(run, times_ns[:MAX_TIMELINE_LINES], clickable),
+        diagram=figure_of_run(run, [*_key_times_ns(run), *times_ns[:MAX_TIMELINE_LINES]], clickable),
         fault_timeline=fault_timeline,
         headings=step_headings(run.recording),
         time_text=time_text,
@@ -118,16 +123,36 @@ def _run_page(run: StoredRun) -> str:
         unserved=unserved,
         symbols=UNICODE,
         scale=scale,
-        bands=fault_bands(phases, scale, fault_timeline),
-        bands_left_out=max(0, len(phases.faults) - MAX_BANDS),
+        cards=cards.cards_of(summary),
+        further_rows=cards.further_rows(summary),
+        has_plot=_has_plot(run.recording),
+        tracks=tracks.tracks_of(run, fault_timeline, scale),
+        faults_left_out=max(0, len(phases.faults) - tracks.MAX_FAULTS),
         operations=operations,
-        has_charts=has_true_times and len(workload_calls(run.recording)) >= MIN_CHART_OPERATIONS,
-        availability=plots.availability_rows(run.recording, scale),
-        outages=list(plots.outage_spans(run.recording, scale)),
+        availability=plots.availability_spans(run.recording, scale),
+        availability_by_node=plots.availability_by_node(run.recording, scale),
         evidence=zip(explanations, drawings, strict=True),
         logs=merged_logs(run, MAX_LOG_LINES),
         folder=printable(str(run.folder)),
     )
+
+
+def _has_plot(recording: Recording) -> bool:
+    """Return whether a plot over time has something to show. If not, the sequence diagram takes its place."""
+    if recording.info.setup.is_counterexample:  # Its times are made up.
+        return False
+    if calls := workload_calls(recording):
+        return len(calls) >= MIN_CHART_OPERATIONS
+    return bool(Phases.of(recording).faults)  # An election has no clients, but its leaders change over time.
+
+
+def _key_times_ns(run: StoredRun) -> list[int]:
+    """Return the times of the evidence and of the faults, around which even a shortened log keeps its rows."""
+    evidence_ns = []
+    for check in failed_checks(run).values():
+        evidence_ns += [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
+    faults = [*blame_of(run).causes, *Phases.of(run.recording).faults]
+    return [*evidence_ns[:MAX_KEY_TIMES], *(fault.start_ns for fault in faults[:MAX_KEY_TIMES])]
 
 
 def _linked_fact_rows(run: StoredRun, facts: list[Fact]) -> list[tuple[int | None, str, str]]:

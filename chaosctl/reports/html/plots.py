@@ -4,50 +4,38 @@ The point plot follows Jepsen's latency-raw.png (jepsen.checker.perf). A point's
 is when the workload wanted it sent. Its y is its latency, and its colour is its result.
 
 Availability is the share of operations that were answered within their timeout. It is measured in windows, which are
-equal parts of the run.
+short parts of the run.
 
 This module computes the coordinates, and templates/plots.html.j2 draws them. They are SVG units: y grows downwards.
-All plots over time have the same width and margins, so their axes line up. They also share these parts:
-
-    ░░░ crash ░░░              a `Band` shades the time of a fault
-    0 s      1 s      2 s      the `Scale`
+All plots over time have the same width, margins and `Scale`, so their axes line up.
 """
 
 import math
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
-from itertools import groupby, islice
+from dataclasses import dataclass
+from itertools import groupby
+from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.calls import Call, workload_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
-from chaosctl.analysis.metrics.clients import Window, availability_windows
-from chaosctl.analysis.metrics.consistency import lost_writes
-from chaosctl.analysis.metrics.demand import Demand, demand_of
-from chaosctl.analysis.metrics.outage_estimate import notable_outages
-from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.timeline.by_fault import FaultTimeline
-from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
-from chaosctl.reports.wording.formatting import SLICE_LABELS, format_metric, span_text, time_text, time_ticks
+from chaosctl.analysis.history.spans import merge_spans
+from chaosctl.analysis.metrics.clients import Window, availability_between
+from chaosctl.analysis.metrics.demand import Demand, Sample, Slice, demand_of
+from chaosctl.reports.wording.formatting import SLICE_LABELS, format_metric, time_text, time_ticks
 from chaosctl.support.text import printable, printable_json
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 # In SVG units. The axis starts to the right of the labels.
 WIDTH = 1000
-LABEL_WIDTH = 110
+LABEL_WIDTH = 130
 RIGHT_MARGIN = 10
 AXIS_WIDTH = WIDTH - LABEL_WIDTH - RIGHT_MARGIN
-MIN_BAND_WIDTH = 2.0  # Even an instant stays visible.
 
 MAX_TICK_STEPS = 12
-
-MAX_BANDS = 1000
-"""Bounds the size of a page."""
 
 
 @dataclass(frozen=True)
@@ -62,64 +50,25 @@ class Scale:
         clamped = max(0.0, min(1.0, share))
         return round(LABEL_WIDTH + clamped * AXIS_WIDTH, 2)
 
-    def ticks(self) -> Iterator[tuple[float, str]]:
-        """Yield (x, label) for about ten round times."""
-        for time_ns, label in time_ticks(self.end_ns, MAX_TICK_STEPS):
+    def ticks(self, max_steps: int = MAX_TICK_STEPS) -> Iterator[tuple[float, str]]:
+        """Yield (x, label) for some round times."""
+        for time_ns, label in time_ticks(self.end_ns, max_steps):
             yield self.x(time_ns), label
-
-
-@dataclass(frozen=True)
-class Band:
-    """The time in which a fault was active; `where` names its nodes."""
-
-    name: str
-    x: float
-    width: float
-    kind: str
-    where: str
-    is_blamed: bool = False
-    step: str = ""
-    """The number and the name of the timeline entry that the fault begins."""
-
-
-def fault_bands(phases: Phases, scale: Scale, fault_timeline: FaultTimeline | None = None) -> list[Band]:
-    """Return a band for each occurrence of a fault within the scale."""
-    visible = (fault for fault in phases.faults if fault.start_ns <= scale.end_ns)
-    bands = {fault.row.occurrence: _band(fault, scale) for fault in islice(visible, MAX_BANDS)}
-    entries = fault_timeline.shown if fault_timeline else []
-    for entry in entries:
-        for position, fault in enumerate(entry.faults):
-            if band := bands.get(fault.row.occurrence):
-                step = f"{entry.number} {entry.cells.fault}" if position == 0 else ""
-                bands[fault.row.occurrence] = replace(band, is_blamed=entry.is_blamed, step=step)
-    return list(bands.values())
-
-
-def _band(fault: FaultPeriod, scale: Scale) -> Band:
-    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
-    where = affected_nodes(fault.row)
-    name = printable(f"{name_and_kind(fault.row)} {where}")
-    width = round(max(MIN_BAND_WIDTH, right - left), 2)
-    return Band(name=name, x=left, width=width, kind=printable(fault.row.kind), where=printable(where))
 
 
 # The operations as points.
 
-RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent", "lost")
-"""The CSS class of each result, in drawing order: failures lie on top of successes.
-
-A lost write is drawn twice: as an ordinary point, and as a ring of the class "lost" around that point.
-"""
+RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "not-sent")
+"""The CSS class of each result, in drawing order: failures lie on top of successes."""
 
 RESULT_LABELS = SLICE_LABELS | {
     "starting": "failed while the cluster started",
     "not-sent": "not sent",
-    "lost": "lost later",
 }
 
-TOP_Y = 26
-BOTTOM_Y = 216
-NOT_SENT_Y = 8
+TOP_Y = 16
+BOTTOM_Y = 100
+NOT_SENT_Y = 5
 """An operation that was not sent has no latency, so it gets a row above the axis."""
 
 MAX_POINTS_PER_RESULT = 3000
@@ -153,9 +102,8 @@ class LatencyPlot:
         return any(len(group.drawn) < group.count for group in self.groups)
 
 
-def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
+def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
     """Return the workload's operations as points, on a logarithmic latency axis of whole decades."""
-    recording = run.recording
     calls = workload_calls(recording)
     axis = _LatencyAxis.around(calls)
 
@@ -164,7 +112,6 @@ def latency_plot(run: StoredRun, scale: Scale) -> LatencyPlot:
         result = _result_of(call, demand_of(recording))
         y = NOT_SENT_Y if result == "not-sent" else axis.y(call.latency_ns)
         by_result[result].append(PlotPoint(scale.x(call.due_ns), y, call))
-    by_result["lost"] = list(_lost_points(run, scale, axis))
 
     groups = []
     for result in RESULTS:
@@ -184,12 +131,11 @@ class PlotPoint(NamedTuple):
 
     x: float
     y: float
-    call: Call | None
-    """The operation, or None if the point stands for a message that a broker lost."""
+    call: Call
 
     @property
     def text(self) -> str:
-        return _operation_text(self.call) if self.call else "a broker lost this message"
+        return _operation_text(self.call)
 
 
 class _LatencyAxis(NamedTuple):
@@ -242,23 +188,6 @@ def _result_of(call: Call, demand: Demand) -> str:
     return "starting" if demand.is_left_out(call) else demand.result_of(call)
 
 
-def _lost_points(run: StoredRun, scale: Scale, axis: _LatencyAxis) -> Iterator[PlotPoint]:
-    """Yield a point for each write that `lost-writes` counts.
-
-    A message that a broker lost has no latency, so its point lies at the top of the plot.
-    """
-    measured = overall_value(run, "lost-writes")
-    if measured is None or not measured.value:
-        return
-    calls_by_row = {row.index: call for call in calls_of(run.recording) for row in call.rows}
-    for write in sorted(lost_writes(run.recording).writes, key=lambda write: (write.time_ns, write.row_index or 0)):
-        if write.row_index is None:
-            yield PlotPoint(scale.x(write.time_ns), TOP_Y, None)
-        else:
-            call = calls_by_row[write.row_index]
-            yield PlotPoint(scale.x(call.due_ns), max(TOP_Y, axis.y(call.latency_ns)), call)
-
-
 def _thin_out(points: list[PlotPoint]) -> list[PlotPoint]:
     """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
     remaining = points
@@ -277,7 +206,7 @@ MAX_NODES = 40
 # How many windows a row of availability has.
 MIN_WINDOWS = 10
 MAX_WINDOWS = 300
-OPERATIONS_PER_WINDOW = 3
+OPERATIONS_PER_WINDOW = 10
 
 
 @dataclass(frozen=True)
@@ -291,58 +220,49 @@ class AvailabilitySpan:
 
 
 class AvailabilityRow(NamedTuple):
-    """The availability of one node, or of the whole system, over time."""
+    """The availability of one node over time."""
 
     label: str
     spans: list[AvailabilitySpan]
 
 
-def availability_rows(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
-    """Return availability over time: a row for all clients, and then a row for the clients of each node.
+def availability_spans(recording: Recording, scale: Scale, node: str = "") -> list[AvailabilitySpan]:
+    """Return the availability over time, for all clients or for those of one node."""
+    samples = [sample for sample in demand_of(recording).samples if node in ("", sample.call.home)]
+    edges_ns = _window_edges_ns(sorted(samples, key=attrgetter("time_ns")), scale.end_ns)
+    return _joined_spans(availability_between(recording, edges_ns, node=node), scale)
 
-    If there are more than MAX_NODES nodes, only the least available nodes get a row.
-    """
-    calls = workload_calls(recording)
-    used_nodes = {call.home for call in calls}
+
+def availability_by_node(recording: Recording, scale: Scale) -> list[AvailabilityRow]:
+    """Return a row for the clients of each node. Of more than MAX_NODES nodes, only the least available get one."""
+    used_nodes = {call.home for call in workload_calls(recording)}
     nodes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in used_nodes]
-
-    # All rows have the same windows, each long enough to hold a few operations of every node.
-    calls_per_node = len(calls) // max(1, len(nodes))
-    ideal_count = max(MIN_WINDOWS, calls_per_node // OPERATIONS_PER_WINDOW)
-    length_ns = _window_length_ns(scale.end_ns, ideal_count)
-    window_count = math.ceil(scale.end_ns / length_ns)
-
-    rows = []
-    for node in nodes:
-        windows = availability_windows(recording, window_count, node=node, length_ns=length_ns)
-        if spans := _availability_spans(windows, scale):
-            rows.append(AvailabilityRow(printable(node), spans))
-    if len(rows) == 1:  # A row for the whole system would repeat it.
-        return rows
+    rows = [AvailabilityRow(printable(node), availability_spans(recording, scale, node)) for node in nodes]
     if len(rows) > MAX_NODES:
         rows.sort(key=lambda row: _unavailable_area(row.spans), reverse=True)
-
-    windows = availability_windows(recording, window_count, length_ns=length_ns)
-    return [AvailabilityRow("all nodes", _availability_spans(windows, scale)), *rows[:MAX_NODES]]
+    return rows[:MAX_NODES]
 
 
-def outage_spans(recording: Recording, scale: Scale) -> Iterator[AvailabilitySpan]:
-    """Yield the outages of the system. Availability does not show an outage that ends before clients time out."""
-    for outage in notable_outages(outages_of(recording).of_system):
-        left, right = scale.x(outage.start_ns), scale.x(min(outage.end_ns, scale.end_ns))
-        text = f"{span_text(outage.seconds)} from {time_text(outage.start_ns)}"
-        yield AvailabilitySpan(left, round(right - left, 2), 0, text)
+def _window_edges_ns(samples: Sequence[Sample], end_ns: int) -> list[int]:
+    """Return the edges of windows that hold a few operations each. `samples` must be in order of time.
 
-
-def _window_length_ns(end_ns: int, ideal_count: int) -> int:
-    """Return the round length of a window, such as 100 or 250 ms, that gives a count closest to `ideal_count`.
-
-    Faults mostly begin at round times, and a window should begin there too. Suppose that a crash comes at 1 s, and a
-    window lasts from 0.9 s to 1.2 s. Its availability is low, so the outage would seem to begin before the crash.
+    Suppose that a crash comes at 1.1 s, and a window lasts from 1 s to 1.25 s. Its availability is low, so the outage
+    would seem to begin before the crash. So a new window begins wherever failures begin or end.
     """
-    lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
-    allowed = [length_ns for length_ns in lengths_ns if end_ns / length_ns <= MAX_WINDOWS]
-    return min(allowed, key=lambda length_ns: abs(end_ns / length_ns - ideal_count), default=end_ns)
+    count = min(MAX_WINDOWS, max(MIN_WINDOWS, len(samples) // OPERATIONS_PER_WINDOW))
+    length_ns = math.ceil(end_ns / count)
+    # A window begins with its first operation, so that a cut leaves no empty part before that.
+    starts_ns = {number: number * length_ns for number in range(count)}
+    for sample in reversed(samples):
+        starts_ns[sample.time_ns // length_ns] = sample.time_ns
+    edges_ns = set(starts_ns.values())
+
+    times_ns = [*(sample.time_ns for sample in samples), end_ns]
+    failures_ns = [sample.time_ns for sample in samples if not sample.is_available(Slice(sample.phase))]
+    for first_ns, until_ns in merge_spans((time_ns, time_ns + length_ns) for time_ns in failures_ns):
+        after_last = bisect_right(times_ns, until_ns - length_ns, hi=len(samples))
+        edges_ns |= {first_ns, times_ns[after_last]}
+    return [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns < end_ns), end_ns]
 
 
 def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
@@ -350,7 +270,7 @@ def _unavailable_area(spans: Sequence[AvailabilitySpan]) -> float:
     return sum((1 - span.share) * span.width for span in spans)
 
 
-def _availability_spans(windows: Sequence[Window], scale: Scale) -> list[AvailabilitySpan]:
+def _joined_spans(windows: Sequence[Window], scale: Scale) -> list[AvailabilitySpan]:
     """Join neighbours with the same availability. A window without operations is a gap, neither 0 nor 100 %."""
     spans = []
     for share, group in groupby(windows, key=lambda window: window.share):

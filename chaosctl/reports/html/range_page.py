@@ -9,13 +9,11 @@ from chaosctl.reports.html.search_page import (
     LAST_X,
     SPREAD_NOTE,
     WORST_RUN_NOTE,
-    BarChart,
     Curve,
     CurvePoint,
     Header,
     LineChart,
     RunLink,
-    Timelines,
     TitledTable,
     chart_x,
     chart_y,
@@ -56,7 +54,7 @@ def range_page(document: CompareDocument, runs: Mapping[int, RunLink]) -> str:
         rows.append([*cells, link or "-"])
     note = f"{range_text.table_legend(document)} {WORST_RUN_NOTE}"
 
-    parts: list[BarChart | LineChart | TitledTable | Timelines] = []
+    parts: list[LineChart | TitledTable] = []
     for number, plot in enumerate(range_text.plots(document)):
         parts.append(_chart(plot, document, CHART_NOTE if number == 0 else ""))
     parts.append(TitledTable("Values", [*heads, "worst run"], rows, note, kind="numbers"))

@@ -3,7 +3,7 @@
 These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
 several variants.
 
-A page is a `Header` and a list of parts: a `TitledTable`, a `BarChart`, a `LineChart`, or `Timelines`.
+A page is a `Header` and a list of parts: a `TitledTable` or a `LineChart`.
 templates/search.html.j2 draws each part according to its `kind`. A part without rows is left out, and one with
 `is_folded` starts collapsed. A table may link to the pages of single runs, which `write_run_page` writes.
 """
@@ -19,20 +19,20 @@ from urllib.parse import quote
 from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.reports.html.page import render, render_template, tone_of
-from chaosctl.reports.html.plots import BOTTOM_Y, AvailabilitySpan, Scale
 from chaosctl.reports.searches import Headline
 
 WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
 
 SPREAD_NOTE = "Each chart shows the median of the seeds. Whiskers reach from the lowest seed to the highest."
 
+BOTTOM_Y = 216
 PLOT_HEIGHT = 200
 """SVG units between the lowest and the highest tick of a `LineChart`."""
 
 MAX_Y_STEPS = 5
 """`round_ticks` divides a range into about this many steps."""
 
-FIRST_X, LAST_X = 140, 930
+FIRST_X, LAST_X = 160, 930
 """The x coordinates of the lowest and the highest value of the setting in a `LineChart`."""
 
 
@@ -71,34 +71,6 @@ class RunLink:
 
     text: str
     href: str
-
-
-@dataclass(frozen=True)
-class BarChart:
-    """A titled chart, with one bar per row."""
-
-    title: str
-    rows: Sequence["Bar"]
-    note: str = ""
-    kind: Literal["bars"] = "bars"
-    is_folded: bool = False
-
-
-@dataclass(frozen=True)
-class Bar:
-    """A bar that shows `value` out of `of`. `is_bad` colours it as a failure."""
-
-    label: str
-    value: float
-    of: float
-    text: str
-    is_bad: bool = False
-    spread: tuple[float, float] | None = None
-    """The lowest and the highest value of the seeds."""
-
-    def x(self, value: float) -> float:
-        """Return the position of a value, in percent of the chart's width."""
-        return round(100 * max(0, value) / (self.of or 1), 2)
 
 
 @dataclass(frozen=True)
@@ -145,42 +117,10 @@ class Curve:
         return cls(label, path, points=points)
 
 
-@dataclass(frozen=True)
-class Timelines:
-    """A picture of all variants over one time axis. Each of the `rows` has a variant's label and its strips."""
-
-    title: str
-    rows: Sequence[tuple[str, Sequence["Strip"]]]
-    scale: Scale
-    note: str
-    kind: Literal["timelines"] = "timelines"
-    is_folded: bool = False
-
-
-@dataclass(frozen=True)
-class Strip:
-    """A thin plot of one quantity over time, such as the availability of a variant.
-
-    The `share` of each span is its height. `total` is the text beside the strip, which sums it up.
-    """
-
-    kind: str
-    name: str
-    spans: Sequence[AvailabilitySpan]
-    total: str
-
-
-def render_search_page(
-    search_name: str,
-    header: Header,
-    parts: list[BarChart | LineChart | TitledTable | Timelines],
-    failed: Sequence[str] = (),
-) -> str:
-    """Render the parts that have rows. `failed` lists the variant labels to mark."""
+def render_search_page(search_name: str, header: Header, parts: list[LineChart | TitledTable]) -> str:
+    """Render the parts that have rows."""
     shown = [part for part in parts if part.rows]
-    return render_template(
-        "search.html.j2", title=f"{search_name}: {header.headline}", header=header, parts=shown, failed=failed
-    )
+    return render_template("search.html.j2", title=f"{search_name}: {header.headline}", header=header, parts=shown)
 
 
 def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:

@@ -16,7 +16,7 @@ and each column's difference from the first with a confidence interval.
 A metric is measured for each phase: before, during and after the faults, and the whole run. It may be split further by
 side of a partition, by outcome or by operation. Each such measurement is a slice (`ComparedMetric`), and can get a row.
 
-`table_rows` chooses the rows and formats their cells, for text, Markdown and HTML.
+`table_rows` chooses the rows and formats their cells, for text and Markdown.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -220,9 +220,14 @@ def legend(document: CompareDocument, table: Sequence[ComparisonRow], last_sente
         notes.append("[n]: only n seeds have a value.")
     if any(cell.is_lower_bound for cell in cells):
         notes.append(">=: a lower bound.")
-    if any(column["is_closed_loop"] for column in document["columns"]):
-        notes.append(f"Without a rate, availability is a share {OF_CLIENT_TIME}.")
-    return join_nonempty(" ", *notes, _clients_note(document), last_sentence)
+    return join_nonempty(" ", *notes, load_note(document), last_sentence)
+
+
+def load_note(document: CompareDocument) -> str:
+    """Return what a reader must know about the clients to understand the numbers."""
+    is_closed_loop = any(column["is_closed_loop"] for column in document["columns"])
+    of_time = f"Without a rate, availability is a share {OF_CLIENT_TIME}." if is_closed_loop else ""
+    return join_nonempty(" ", of_time, _clients_note(document))
 
 
 def _clients_note(document: CompareDocument) -> str:
@@ -255,6 +260,14 @@ def select_metrics(document: CompareDocument) -> Iterator[ComparedMetric]:
     in_answer = [contrast.row for contrast in main_contrasts(document)]
     yield from usual
     yield from (one for one in metric_slices if one in in_answer and one not in usual)
+
+
+def table_metrics(document: CompareDocument, *, details: bool) -> list[ComparedMetric]:
+    """Return the measurements that get a row in a table."""
+    metric_slices = list(select_metrics(document))
+    if document["named_metrics"] or details:
+        return metric_slices
+    return [one for one in metric_slices if _is_worth_showing(one, document["highlight"])]
 
 
 def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) -> bool:
@@ -300,9 +313,7 @@ def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) ->
     if details:
         yield from _failed_check_rows(columns)
 
-    metric_slices = list(select_metrics(document))
-    if not document["named_metrics"] and not details:
-        metric_slices = [one for one in metric_slices if _is_worth_showing(one, document["highlight"])]
+    metric_slices = table_metrics(document, details=details)
     for phase, title in PHASE_LABELS.items():
         in_phase = [metric_slice for metric_slice in metric_slices if metric_slice["phase"] == phase]
         if in_phase:
@@ -367,8 +378,15 @@ def _metric_cell(value: ColumnValue | None, unit: str, seeds: int, *, details: b
     suffix = f" [{value['seeds']}]" if lacks_seeds else ""
     change = ""
     if details and "difference" in value:
-        change = join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit), value["rating"])
+        change = join_nonempty(" ", change_text(value, unit), value["rating"])
     return VariantCell(format_median(value, unit) + suffix, change, is_lower_bound, lacks_seeds)
+
+
+def change_text(value: ColumnValue, unit: str) -> str:
+    """Return a column's difference from the first with its confidence interval, or "" if it has none."""
+    if "difference" not in value:
+        return ""
+    return join_nonempty(" ", _format_difference(value, unit), _format_interval(value, unit))
 
 
 def spread_text(value: ColumnValue, unit: str) -> str:

@@ -57,10 +57,10 @@ def draw(browser, selector):
 
 def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page, simulated):
     browser = open_page(simulated("two-phase-commit/log-after-send"))
-    metrics, diagram = (browser.find_element(By.CLASS_NAME, name) for name in ("highlights", "sequence"))
-    assert "availability" in metrics.text
+    metrics, diagram = (browser.find_element(By.CSS_SELECTOR, name) for name in ("#overview", ".sequence"))
+    assert "Availability" in metrics.text
     assert "in-doubt-time" in metrics.text
-    assert metrics.rect["y"] < diagram.rect["y"] < 500
+    assert metrics.rect["y"] < diagram.rect["y"] < 768
 
     tables = step_through(browser)
     marked = [changed for _, changed in tables]
@@ -77,7 +77,7 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
 
 def test_the_page_opens_with_the_answers_of_the_terminal(open_page, simulated):
     run = simulated("split-brain/two-three-refuses")
-    consistency, downtime, _cut_off = open_page(run).find_elements(By.CSS_SELECTOR, ".highlights > .answer .value")
+    consistency, downtime, _availability = open_page(run).find_elements(By.CSS_SELECTOR, ".answers .value")
     assert consistency.text == "no write lost, no stale read"
     assert "for the majority" in downtime.text
     assert downtime.text in first_screen(run)

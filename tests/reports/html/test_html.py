@@ -37,7 +37,7 @@ def test_verdict_comes_first(open_page, store):
     browser = open_page(store(*failed_run()))
     lines = browser.find_element(By.TAG_NAME, "main").text.splitlines()
     assert "FAIL" in lines[0]
-    assert lines[2] == "✗ consistency"
+    assert lines[3] == "✗ Consistency"
     assert "election-safety: two leaders in term 1" in lines
     (next_step,) = (line for line in lines if line.startswith("Next: "))
     assert "chaosctl report --transcript" in next_step, "the page itself is open already"
@@ -48,8 +48,8 @@ def test_missed_threshold_is_listed_with_its_value(open_page, store):
     assert row.text.startswith("✗ fail availability (faults) 94 %, threshold: at least 95 %")
 
 
-def test_only_what_has_failed_has_a_red_tile(open_page, store):
-    tiles = open_page(store(*failed_run())).find_elements(By.CSS_SELECTOR, ".highlights > div")
+def test_only_what_has_failed_has_a_red_card(open_page, store):
+    tiles = open_page(store(*failed_run())).find_elements(By.CSS_SELECTOR, ".answers > *")
     colours = [Color.from_string(tile.value_of_css_property("background-color")) for tile in tiles]
     consistency, red = (
         tile.text for tile, colour in zip(tiles, colours, strict=True) if colour.red > colour.green + 15
@@ -122,10 +122,10 @@ def test_latency_has_a_logarithmic_axis(open_page, store):
 
 def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
     builder = RunBuilder().call(0, 5, "ok", node="n1").call(10, 5, "ok", node="n2").call(3000, 5, "info", node="n2")
-    rows = open_page(store(with_enough_for_charts(builder))).find_elements(
-        By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text"
-    )
-    assert [row.text for row in rows] == ["all nodes", "n2"]
+    browser = open_page(store(with_enough_for_charts(builder)))
+    browser.find_element(By.XPATH, "//summary[contains(., 'by node')]").click()
+    rows = browser.find_elements(By.CSS_SELECTOR, ".row:has(.unavailable) > text")
+    assert [row.text for row in rows] == ["availability", "n2"]
 
 
 def test_print_layout_fits_and_hides_controls(open_page, store):

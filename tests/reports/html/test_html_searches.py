@@ -44,14 +44,14 @@ def open_page_of(browser, tmp_path):
 
 def test_comparison_has_table_and_plots(open_page_of):
     browser = open_page_of("compare", "--vary", "system.nodes=3,5,1", "--seeds", "6")
-    heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, "section > .wide thead th")]
-    assert len(heads) == 4
-    assert heads[2] == "nodes=5 ✗ failed"
-    assert len(browser.find_elements(By.CSS_SELECTOR, "#timelines svg:has(.available)")) == 3
+    heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, ".compared thead th")]
+    assert len(heads) == 3
+    assert "nodes=5 FAIL" in heads[1]
+    assert len(browser.find_elements(By.CSS_SELECTOR, ".strip:has(.available)")) == 3
     assert len(browser.find_elements(By.CSS_SELECTOR, ".lines .median")) >= 2
 
-    browser.find_element(By.XPATH, "//summary[contains(., 'Changes')]").click()
-    changed = "//details//tr[th[contains(., 'messages-per-operation')]]/td[2]"
+    browser.find_element(By.ID, "changes").click()
+    changed = "//tr[th[contains(., 'messages-per-operation')]]/td[2]"
     assert "[" in browser.find_element(By.XPATH, changed).text, "a change comes with its interval"
 
     browser.find_elements(By.PARTIAL_LINK_TEXT, "seed")[1].click()
@@ -64,7 +64,7 @@ def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
     file.write_text(compare_page(as_document(comparison), {}), encoding="utf-8")
     browser.get(file.as_uri())
     assert browser.execute_script(CUT_OFF) == []
-    cells = browser.find_elements(By.XPATH, "//section[h2='Variants']//tr[contains(th, 'throughput')]/td")
+    cells = browser.find_elements(By.XPATH, "//tr[th[contains(., 'throughput')]]/td")
     assert [cell.text for cell in cells] == [f"{100_000 + number}/s" for number in range(16)]
 
 

@@ -32,7 +32,7 @@ def test_logs_are_filtered_and_a_click_on_a_time_goes_there(open_page, store):
     find("#logs [type=checkbox]").click()
     assert browser.execute_script(SHOWN_NODES).count("n1") == len(ACCESS_LOG)
 
-    chart = find("#availability")
+    chart = find("#tracks")
     browser.execute_script("arguments[0].scrollIntoView({ block: 'end' })", chart)
     # The axis runs from 11 % to 99 % of the width, and the offset counts from the middle.
     offset = round(chart.rect["width"] * (0.11 + 0.88 * 0.8 - 0.5))

@@ -70,7 +70,7 @@
   // page.js has handled the click if it was at an operation, which it draws.
   const [left, right] = section.dataset.axis.split(" ").map(Number);
   document.addEventListener("click", (event) => {
-    const chart = event.target.closest("svg#faults, svg#operations, svg#availability");
+    const chart = event.target.closest("svg#tracks, svg#operations, svg#availability");
     if (!chart) return;
     const { x } = new DOMPoint(event.clientX, event.clientY).matrixTransform(chart.getScreenCTM().inverse());
     const time = (Math.max(0, x - left) / (right - left)) * Number(section.dataset.endNs);

@@ -1,0 +1,87 @@
+"""Sorts the rows of a summary into the three cards at the top of a run's page, and the line below them.
+
+    Consistency                    Downtime                        Availability
+    55 acknowledged writes lost    0.11 s for the majority         90.7 % during faults
+    5 of 20 reads stale            1.00 s for the clients of n2    0 % on the minority side
+
+    in-doubt-time 1.01 s     ✗ latency-p99 270 ms (threshold: at most 10 ms)
+
+The words are those of the terminal. This module chooses only their place and their colour.
+"""
+
+from typing import Literal, NamedTuple
+
+from chaosctl.analysis.history.files.findings import Verdict
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.reports.details.harms import found_harms
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.summary.answers import CONSISTENCY, DOWNTIME, FAULT
+from chaosctl.reports.summary.rows import SummaryRow
+from chaosctl.reports.summary.summary import Summary
+from chaosctl.reports.timeline.outages import listed_outages
+
+AVAILABILITY = "availability"
+
+Tone = Literal["", "red", "amber"]
+"""Red stands for damage or a failure, and amber for unavailability."""
+
+
+class AnswerCard(NamedTuple):
+    """One answer: the `main` row in large type, and the `others` below it, missed thresholds first."""
+
+    main: SummaryRow
+    others: list[SummaryRow]
+    tone: Tone
+
+
+def cards_of(summary: Summary) -> list[AnswerCard]:
+    """Return the cards for consistency, downtime and availability."""
+    run = summary.run
+    is_damaged = any(harm.damage for harm in found_harms(run))
+    availability = overall_value(run, AVAILABILITY)
+    has_failed_requests = availability is not None and availability.value is not None and availability.value < 1
+    return [
+        _card(summary, CONSISTENCY, "red" if is_damaged else ""),
+        _card(summary, DOWNTIME, "amber" if _was_down(run) else ""),
+        _card(summary, AVAILABILITY, "amber" if has_failed_requests else ""),
+    ]
+
+
+def further_rows(summary: Summary) -> list[SummaryRow]:
+    """Return the rows below the cards: the faults behind a failure, missed thresholds, and the cost of the design."""
+    run = summary.run
+    always_shown = {*run.recording.info.contract.price, *run.experiment.highlight}
+    fault_count = len(Phases.of(run.recording).faults)
+    rows = [] if fault_count or summary.fault else [SummaryRow(FAULT, "none was injected")]
+    for row in dict.fromkeys(summary.rows):
+        if row.name in (CONSISTENCY, DOWNTIME, AVAILABILITY):
+            continue
+        if row.name == FAULT and fault_count == 1:
+            continue  # The sentence and the picture name it.
+        if row.result != Verdict.PASS:
+            rows.append(row)
+        elif row.name in always_shown:  # A threshold that was met is left to the table of thresholds.
+            rows.append(row._replace(note=""))
+    return _missed_first(rows)
+
+
+def _was_down(run: StoredRun) -> bool:
+    """Return whether any clients had an outage, or in a run without clients, whether it was without a leader."""
+    if overall_value(run, DOWNTIME):
+        return bool(listed_outages(run.recording))
+    takeover = overall_value(run, "takeover-time")
+    return takeover is not None and bool(takeover.value) and not run.recording.info.load.is_scripted
+
+
+def _card(summary: Summary, name: str, tone: Tone) -> AnswerCard:
+    rows = [row for row in summary.rows if row.name == name]
+    if not rows:
+        return AnswerCard(SummaryRow(name, "not measured"), [], "")
+    if any(row.result == Verdict.FAIL for row in rows):
+        tone = "red"
+    return AnswerCard(rows[0], _missed_first(rows[1:]), tone)
+
+
+def _missed_first(rows: list[SummaryRow]) -> list[SummaryRow]:
+    return sorted(rows, key=lambda row: row.result not in (Verdict.FAIL, Verdict.UNKNOWN))

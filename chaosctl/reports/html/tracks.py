@@ -1,0 +1,221 @@
+"""The *tracks* of a run's time plot: thin rows that tell what happened above the latencies of plots.py.
+
+      partition         ███ a partition isolates n5 ███
+         leader    ▒ n5 ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
+    also leader             ▒ n4 ▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒
+    6 writes lost          |  | |     |       |   |
+       downtime         ███ 0.18 s
+
+Coordinates are SVG units, as in plots.py. templates/plots.html.j2 draws them.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
+from typing import Literal, NamedTuple
+
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import known_until_ns, terms_of
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.blame import damage_seen_ns
+from chaosctl.reports.details.blame import blame_of
+from chaosctl.reports.details.harms import failed_checks, found_harms
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
+from chaosctl.reports.timeline.by_fault import FaultTimeline
+from chaosctl.reports.timeline.facts import roles_at
+from chaosctl.reports.timeline.outage_words import clients_text, outage_text
+from chaosctl.reports.timeline.outages import counted_outages, outages_of_some_clients
+from chaosctl.reports.wording.fault_text import affected_nodes, fault_clause
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.support.text import printable
+
+# With more tracks than these, the plot would not fit the first screen.
+MAX_FAULT_TRACKS = 4
+MAX_LEADER_TRACKS = 3
+MAX_DAMAGE_TRACKS = 3
+
+MAX_FAULTS = 1000
+"""Bounds the size of a page. Blamed faults are drawn beyond this limit."""
+
+MIN_BAR_WIDTH = 2.0  # Even an instant stays visible.
+CHAR_WIDTH = 5.6
+LABEL_PADDING = 4
+
+
+class TrackBar(NamedTuple):
+    """A span of time, or an instant. Its `label` is empty if there is no room for one."""
+
+    x: float
+    width: float
+    tooltip: str
+    is_blamed: bool = False
+    label: str = ""
+    label_place: Literal["inside", "after", "before"] = "inside"
+
+
+class Track(NamedTuple):
+    """A row of the plot. A track of "steps" has too many bars to label them in place, so its labels slant above it."""
+
+    kind: Literal["fault", "steps", "leader", "damage", "outage", "partial-outage"]
+    name: str
+    bars: list[TrackBar]
+
+
+class _Episode(NamedTuple):
+    """What a bar shows. It gets the first of its `labels` that has room."""
+
+    start_ns: int
+    end_ns: int
+    labels: Sequence[str] = ()
+    is_blamed: bool = False
+
+
+def tracks_of(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale) -> list[Track]:
+    """Return the tracks for faults, leaders, damage and outages, without those that would be empty."""
+    tracks = [
+        *_fault_tracks(run, fault_timeline, scale),
+        *_leader_tracks(run.recording, scale),
+        *_damage_tracks(run, scale),
+    ]
+    if overall_value(run, "downtime"):
+        tracks += _outage_tracks(run.recording, scale)
+    return [track for track in tracks if track.bars]
+
+
+def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale) -> Iterator[Track]:
+    """Yield a track for each kind of fault, or a single one for the steps of a plan or for too many kinds."""
+    recording = run.recording
+    faults = Phases.of(recording).faults
+    # A mark would say nothing if there is no other fault to tell it from.
+    blamed = blame_of(run).causes if len(faults) > 1 else ()
+    drawn = [fault for number, fault in enumerate(faults) if number < MAX_FAULTS or fault in blamed]
+    by_kind: defaultdict[str, list[_Episode]] = defaultdict(list)
+    for fault in drawn:
+        by_kind[fault.row.kind].append(_fault_episode(recording, fault, is_blamed=fault in blamed))
+
+    if fault_timeline and recording.info.setup.is_stepwise and len(fault_timeline.shown) > 2:
+        bars = []
+        for step in fault_timeline.shown:
+            end_ns = max(fault.end_ns for fault in step.faults)
+            episode = _Episode(step.start_ns, end_ns, [step.action], step.is_blamed)
+            bars.append(_bar(episode, scale)._replace(label=step.cells.fault))
+        yield Track("steps", "faults", bars)
+    elif len(by_kind) > MAX_FAULT_TRACKS:
+        bars = []
+        for kind, episodes in by_kind.items():
+            bars += [_bar(episode, scale)._replace(label=printable(kind)) for episode in episodes]
+        yield Track("steps", "faults", sorted(bars))
+    else:
+        for kind, episodes in by_kind.items():
+            yield Track("fault", printable(kind), _labelled_bars(episodes, scale))
+
+
+def _fault_episode(recording: Recording, fault: FaultPeriod, *, is_blamed: bool) -> _Episode:
+    clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+    labels = [clause, affected_nodes(fault.row)]
+    if is_blamed:
+        labels = [*(f"blamed: {label}" for label in labels if label), "blamed"]
+    return _Episode(fault.start_ns, fault.end_ns, labels, is_blamed)
+
+
+def _leader_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:
+    """Yield a track for the oldest leader at each time. The tracks below it have bars only while several nodes lead."""
+    starting: defaultdict[int, list[str]] = defaultdict(list)
+    ending: defaultdict[int, list[str]] = defaultdict(list)
+    for term in terms_of(recording):
+        end_ns = min(scale.end_ns, known_until_ns(recording, term))
+        if end_ns > max(0, term.start_ns):
+            starting[term.start_ns].append(term.node)
+            ending[end_ns].append(term.node)
+
+    rows: list[list[_Episode]] = [[] for _ in range(MAX_LEADER_TRACKS)]
+    leaders: list[str] = []
+    for start_ns, end_ns in pairwise(sorted({*starting, *ending})):
+        leaders = [node for node in leaders if node not in ending[start_ns]] + starting[start_ns]
+        labels = leaders[: MAX_LEADER_TRACKS - 1]
+        if rest := leaders[MAX_LEADER_TRACKS - 1 :]:
+            labels.append(", ".join(rest))
+        for row, label in zip(rows, labels, strict=False):
+            if row and row[-1].end_ns == start_ns and row[-1].labels == [label]:
+                row[-1] = row[-1]._replace(end_ns=end_ns)
+            else:
+                row.append(_Episode(start_ns, end_ns, [label]))
+    for number, row in enumerate(rows):
+        yield Track("leader", "also leader" if number else "leader", _labelled_bars(row, scale))
+
+
+def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
+    """Yield a tick for each case of damage. If their times are unknown, mark when the check saw the damage."""
+    for harm in found_harms(run)[:MAX_DAMAGE_TRACKS]:
+        episodes = []
+        if harm.damage and harm.damage.times_ns:
+            by_x = {round(scale.x(time_ns)): time_ns for time_ns in harm.damage.times_ns}
+            episodes = [_Episode(time_ns, time_ns) for time_ns in by_x.values()]
+        elif harm.check and (seen_ns := damage_seen_ns(failed_checks(run)[harm.check], run.recording)) is not None:
+            episodes = [_Episode(seen_ns, seen_ns, [f"detected at {time_text(seen_ns)}"])]
+        yield Track("damage", printable(harm.text), _labelled_bars(episodes, scale))
+
+
+def _outage_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:
+    """Yield the outages. Availability does not show one that ends before the clients time out."""
+    counted = counted_outages(recording)
+    episodes = [_Episode(*outage.span, [outage_text(recording, [outage])]) for outage in counted]
+    yield Track("outage", "downtime", _labelled_bars(episodes, scale))
+
+    episodes = []
+    for outage, homes in outages_of_some_clients(recording):
+        if outage not in counted:
+            length = outage_text(recording, [outage])
+            clients = clients_text(recording, outage.f, homes)
+            episodes.append(_Episode(*outage.span, [f"{length} for the {clients}", length]))
+    yield Track("partial-outage", "down for some clients", _labelled_bars(episodes, scale))
+
+
+# The layout.
+
+
+def _bar(episode: _Episode, scale: Scale) -> TrackBar:
+    left, right = scale.x(episode.start_ns), scale.x(episode.end_ns)
+    when = f"at {time_text(episode.start_ns)}"
+    if episode.end_ns > episode.start_ns:
+        when = f"from {time_text(episode.start_ns)} to {time_text(episode.end_ns)}"
+    tooltip = printable(", ".join([*episode.labels[:1], when]))
+    return TrackBar(left, round(max(MIN_BAR_WIDTH, right - left), 2), tooltip, episode.is_blamed)
+
+
+def _labelled_bars(episodes: Iterable[_Episode], scale: Scale) -> list[TrackBar]:
+    """Return the bars from left to right, with labels that cover neither another bar nor another label.
+
+    Episodes with the same times, such as the crashes of two nodes, share a bar.
+    """
+    by_span: dict[tuple[float, float], _Episode] = {}
+    for episode in sorted(episodes, key=lambda each: (each.start_ns, -each.end_ns)):
+        span = scale.x(episode.start_ns), scale.x(episode.end_ns)
+        by_span[span] = _joined(by_span[span], episode) if span in by_span else episode
+
+    bars = [_bar(episode, scale) for episode in by_span.values()]
+    for number, episode in enumerate(by_span.values()):
+        next_x = bars[number + 1].x if number + 1 < len(bars) else WIDTH - RIGHT_MARGIN
+        # Before any other bar, a label would seem to belong to the bar on its left.
+        room_before = bars[0].x - LABEL_WIDTH if number == 0 else 0
+        bars[number] = _with_label(bars[number], episode.labels, room_before, next_x)
+    return bars
+
+
+def _joined(one: _Episode, other: _Episode) -> _Episode:
+    labels = ["; ".join(dict.fromkeys(pair)) for pair in zip(one.labels, other.labels, strict=False)]
+    return one._replace(labels=labels, is_blamed=one.is_blamed or other.is_blamed)
+
+
+def _with_label(bar: TrackBar, labels: Sequence[str], room_before: float, next_x: float) -> TrackBar:
+    for label in map(printable, labels):
+        needed = CHAR_WIDTH * len(label) + LABEL_PADDING
+        if needed <= min(bar.width, next_x - bar.x):
+            return bar._replace(label=label)
+        if needed <= next_x - bar.x - bar.width:
+            return bar._replace(label=label, label_place="after")
+        if needed <= room_before:
+            return bar._replace(label=label, label_place="before")
+    return bar

@@ -1,0 +1,103 @@
+"""The first screen of a run's page and of a comparison: what it shows, where, and in which colour. Times are in ms."""
+
+import base64
+import gzip
+import re
+from random import Random
+
+import pytest
+from selenium.webdriver.common.by import By
+
+from chaosctl.reports.html import log, page
+from chaosctl.reports.html.compare_table import variant_table
+from chaosctl.reports.html.plots import Scale, availability_spans
+from chaosctl.reports.html.tracks import tracks_of
+from chaosctl.search.compare.document import as_document
+from chaosctl.support.units import NS_PER_MS
+from tests.analysis.metrics.run_builder import END_MS, RunBuilder
+from tests.search.compare.comparisons import comparison_of, make_result
+
+pytestmark = pytest.mark.xdist_group("browser")
+
+SCALE = Scale(END_MS * NS_PER_MS)
+
+
+def x_at(time_ms):
+    return pytest.approx(SCALE.x(time_ms * NS_PER_MS), abs=0.02)
+
+
+@pytest.fixture
+def _laptop_screen(browser):
+    screen = {"width": 1366, "height": 768, "deviceScaleFactor": 1, "mobile": False}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
+    yield
+    browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("_laptop_screen")
+def test_a_split_brain_is_told_without_scrolling(open_page, simulated):
+    browser = open_page(simulated("split-brain/two-three-both-serve"))
+    overview = browser.find_element(By.ID, "overview")
+    assert overview.rect["y"] + overview.rect["height"] <= 768
+    for words in ("FAIL", "partition", "writes lost", "Downtime", "Availability", "also leader", "latency"):
+        assert words in overview.text
+
+    partition = browser.find_element(By.CSS_SELECTOR, ".of-fault rect").rect
+    lost = browser.find_element(By.CLASS_NAME, "of-damage").find_elements(By.TAG_NAME, "rect")
+    assert partition["x"] <= lost[0].rect["x"] < lost[-1].rect["x"] <= partition["x"] + partition["width"]
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("_laptop_screen")
+def test_with_few_requests_the_diagram_takes_the_place_of_the_plot(open_page, simulated):
+    browser = open_page(simulated("paxos/duel"))
+    assert not browser.find_elements(By.CLASS_NAME, "time-plot")
+    assert browser.find_element(By.CLASS_NAME, "sequence").rect["y"] < 768 / 2
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_availability_drops_exactly_while_requests_fail(seed):
+    start_ms, end_ms = sorted(Random(seed).sample(range(500, END_MS - 500, 50), 2))
+    builder = RunBuilder().fault(start_ms, end_ms)
+    for at_ms in range(0, END_MS, 50):
+        builder.call(at_ms, 5, "info" if start_ms <= at_ms < end_ms else "ok")
+    before, outage, after = availability_spans(builder.recording, SCALE)
+    assert (before.share, outage.share, after.share) == (1, 0, 1)
+    assert (outage.x, after.x) == (x_at(start_ms), x_at(end_ms))
+
+
+def test_a_second_track_of_leaders_lasts_only_while_two_nodes_lead(store):
+    builder = RunBuilder().event(0, "n1", "became_leader", term=1).event(2000, "n2", "became_leader", term=2)
+    first, second = tracks_of(store(builder.event(3000, "n1", "killed", role="runner")), None, SCALE)
+    assert [(bar.label, bar.x) for bar in first.bars] == [("n1", x_at(0)), ("n2", x_at(3000))]
+    assert [(bar.label, bar.x, bar.x + bar.width) for bar in second.bars] == [("n2", x_at(2000), x_at(3000))]
+
+
+def test_a_shortened_log_keeps_the_rows_around_faults_and_evidence(store, monkeypatch):
+    monkeypatch.setattr(log, "MAX_ROWS", 60)
+    builder = RunBuilder(event_captions={"ticked": "tick {number}"}).call(0, 5).fault(505, 508, targets=["n2"])
+    for number in range(200):
+        builder.event(10 * number, "n1", "ticked", number=number)
+    check = {"result": "fail", "why": "wrong", "evidence": [{"text": "here", "time_ns": 1500 * NS_PER_MS}]}
+    html = page.render(store(builder, {"verdict": "fail", "checks": {"own": check}}))
+    rows = gzip.decompress(base64.b64decode(re.search(r'data-log="(.*?)"', html)[1])).decode()
+    kept = set(map(int, re.findall(r'"text":"tick (\d+)', rows)))
+    assert {49, 51, 149, 151} <= kept
+    assert 100 not in kept
+
+
+@pytest.mark.parametrize(("seeds", "rating"), [(2, ""), (12, "worse")])
+def test_damage_and_unavailability_always_have_their_colour_but_worse_needs_enough_seeds(seeds, rating):
+    safe = [make_result(seed, lost_writes__all=0, availability__all=0.6) for seed in range(seeds)]
+    available = [make_result(seed, "fail", lost_writes__all=9, availability__all=1) for seed in range(seeds)]
+    groups = variant_table(as_document(comparison_of(safe, available)), {}).groups
+    assert list(groups) == ["Consistency", "Downtime", "Availability", "Cost"]
+    assert [(cell.tone, cell.rating) for cell in groups["Consistency"][-1].cells] == [("", ""), ("red", rating)]
+    assert [(cell.tone, cell.rating) for cell in groups["Availability"][0].cells] == [("amber", rating), ("", "")]
+
+
+def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
+    rare = [make_result(seed, overdrawn__all=5 if seed == 3 else 0) for seed in range(9)]
+    overdrawn = variant_table(as_document(comparison_of(rare, rare)), {}).groups["Consistency"][-1]
+    assert [(cell.text, cell.spread, cell.tone) for cell in overdrawn.cells] == [("0", "0 to 5", "red")] * 2
