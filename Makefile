@@ -78,6 +78,10 @@ findings: $(VENV)/.developer  ## Reproduce bugs of the installed servers, of app
 docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs/ and results/ up to date.
 	$(BIN)/python scripts/write_reference.py
 	$(BIN)/python scripts/write_tables.py
+	$(MAKE) pictures
+
+.PHONY: pictures
+pictures: $(VENV)/.developer  ## Writes results/sample.html and docs/pictures/ from the real pages. Needs Chromium.
 	$(BIN)/python scripts/draw_report.py
 	$(BIN)/python scripts/record_play.py
 

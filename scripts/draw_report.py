@@ -1,4 +1,4 @@
-"""Draw the pictures of the tutorial and the guide into docs/pictures/, and write results/sample.html.
+"""Draw the pictures of the README, the tutorial and the guide into docs/pictures/, and write results/sample.html.
 
     python scripts/draw_report.py          # all pictures
     python scripts/draw_report.py paxos    # only those whose name contains this word
@@ -47,15 +47,16 @@ class View:
 
 
 DIAGRAM = View(".stepper figure .wide")
-OVER_TIME = View("#timelines", width_px=1040)
-FIRST_SCREEN = View(f".verdict h1, h1 + .reason, {DIAGRAM.parts}", width_px=1000, max_height_px=570, scale=1.5)
-"""The height ends the split brain where its partition heals."""
-THUMBNAIL = View(f".verdict h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
+OVER_TIME = View(".compared thead, .compared .over-time", width_px=1200)
+FIRST_SCREEN = View("#overview", width_px=1366)
+"""The verdict, the sentence, the cards and the plot."""
+THUMBNAIL = View(f".top h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
 """For the gallery: the verdict, and the beginning of the sequence diagram."""
 
 SPLIT_BRAIN = "split-brain/two-three-both-serve"
 PICTURES = {
-    "split-brain": ([SPLIT_BRAIN], FIRST_SCREEN),
+    "report": ([SPLIT_BRAIN], FIRST_SCREEN),
+    "split-brain": ([SPLIT_BRAIN], DIAGRAM),
     "standby": ([f"leader-workers/{name}" for name in ("none", "cold-automatic", "hot-automatic")], OVER_TIME),
     "cap": (["cap/multi-paxos", "cap/eventual"], OVER_TIME),
     "xa": (["two-phase-commit/manager-crash"], DIAGRAM),
@@ -71,7 +72,8 @@ const parts = [...document.querySelectorAll(arguments[0])];
 for (const element of document.querySelectorAll("main *")) {
   if (parts.some(part => element.contains(part))) {
     element.style.maxHeight = "none";  // A picture cannot scroll.
-    if (!parts.includes(element)) element.style.display = "block";  // Take the room of hidden neighbours.
+    // Take the room of hidden neighbours.
+    if (!parts.includes(element) && !element.matches("table")) element.style.display = "block";
   } else if (!parts.some(part => part.contains(element))) element.style.display = "none";
 }
 document.querySelector("main").style.padding = "8px 12px";
