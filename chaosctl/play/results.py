@@ -6,6 +6,7 @@
 """
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -127,12 +128,7 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     if not (pattern and view.snapshots):
         return ClientCard(answers, lines, failed_requests=failed_requests)
 
-    events = rows_between(view.rows.events, 0, now_ns)
-    final_tables = view.forecast.final_tables if view.forecast else {}
-    damage = view.forecast.damage if view.forecast else ()
-    choices = [quorum[-1] for quorum in first_choices(Recording(info, events=events))]
-    tables = tables_in(view.snapshots)
-    played = Played(now_ns, options_of(view.plan), calls, events, tables, final_tables, damage, choices)
+    played = _played(view, calls, now_ns)
     is_met = False
     try:
         with converting_errors():
@@ -144,6 +140,15 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     lines.sort(key=lambda line: not line.is_harm)  # Harm comes first.
     room = MAX_CARD_LINES - 1 if failed_requests else MAX_CARD_LINES
     return ClientCard(answers, lines[:room], is_met, failed_requests)
+
+
+def _played(view: ShownRun, calls: Sequence[Call], now_ns: int) -> Played:
+    events = rows_between(view.rows.events, 0, now_ns)
+    final_tables = view.forecast.final_tables if view.forecast else {}
+    damage = view.forecast.damage if view.forecast else ()
+    choices = [quorum[-1] for quorum in first_choices(Recording(view.info, events=events))]
+    tables = tables_in(view.snapshots)
+    return Played(now_ns, options_of(view.plan), calls, events, tables, final_tables, damage, choices)
 
 
 def _is_unserved(call: Call) -> bool:

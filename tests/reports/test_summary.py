@@ -82,7 +82,7 @@ def test_chart_of_availability_shows_no_outage_before_its_fault(store):
     builder = RunBuilder(end_ms=3020).fault(FAULT_START_MS, FAULT_END_MS)
     for at_ms in range(0, 3000, 100):
         builder.call(at_ms, took_ms=2, outcome=REFUSED if FAULT_START_MS <= at_ms < FAULT_END_MS else "ok")
-    assert "n1: 0 % from 1.000 s to 2.000 s" in page.render(store(builder, PASS))
+    assert ">0 % from 1.000 s to 2.000 s" in page.render(store(builder, PASS))
 
 
 def test_a_run_with_three_operations_has_no_charts(store):

@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple
 from chaosctl.analysis.history.files.findings import Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.metrics import measures_damage
 from chaosctl.reports.details.harms import found_harms
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.answers import CONSISTENCY, DOWNTIME, FAULT
@@ -23,8 +24,8 @@ from chaosctl.reports.timeline.outages import listed_outages
 
 AVAILABILITY = "availability"
 
-Tone = Literal["", "red", "amber"]
-"""Red stands for damage or a failure, and amber for unavailability."""
+Tone = Literal["", "red", "amber", "violet"]
+"""Red stands for damage or a failure, amber for unavailability, and violet for a fault."""
 
 
 class AnswerCard(NamedTuple):
@@ -48,7 +49,7 @@ def cards_of(summary: Summary) -> list[AnswerCard]:
     ]
 
 
-def further_rows(summary: Summary) -> list[SummaryRow]:
+def further_rows(summary: Summary) -> list[tuple[SummaryRow, Tone]]:
     """Return the rows below the cards: the faults behind a failure, missed thresholds, and the cost of the design."""
     run = summary.run
     always_shown = {*run.recording.info.contract.price, *run.experiment.highlight}
@@ -63,7 +64,15 @@ def further_rows(summary: Summary) -> list[SummaryRow]:
             rows.append(row)
         elif row.name in always_shown:  # A threshold that was met is left to the table of thresholds.
             rows.append(row._replace(note=""))
-    return _missed_first(rows)
+    return [(row, _tone_of(row, run)) for row in _missed_first(rows)]
+
+
+def _tone_of(row: SummaryRow, run: StoredRun) -> Tone:
+    if row.name == FAULT:
+        return "violet"
+    measured = overall_value(run, row.name)
+    is_damage = measures_damage(row.name) and measured is not None and bool(measured.value)
+    return "red" if is_damage or row.result == Verdict.FAIL else ""
 
 
 def _was_down(run: StoredRun) -> bool:

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.files.search_documents import (
     label_text,
 )
 from chaosctl.analysis.history.phases import side_label
-from chaosctl.analysis.metrics import HARM, METRICS
+from chaosctl.analysis.metrics import METRICS, measures_damage
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.html.cards import Tone
 from chaosctl.reports.html.plots import AvailabilitySpan, Scale
@@ -38,15 +38,13 @@ from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import abbreviate, printable
 from chaosctl.support.units import NS_PER_S, to_ns
 
-DAMAGE_METRICS = (*HARM, "conflicting-writes")
-
 METRICS_BY_GROUP = {
-    "Consistency": (*DAMAGE_METRICS, "convergence-time", "dual-leader-time", "siblings"),
+    "Consistency": ("convergence-time", "dual-leader-time", "siblings"),
     "Downtime": ("downtime", "detect-time", "takeover-time", "recovery-time", "leader-convergence-time"),
     "Availability": ("availability",),
 }
 COST = "Cost"
-"""The group of all other metrics."""
+"""The group of all other metrics that measure no damage."""
 
 SERIES_ORDER = ("fault", "anomaly", "availability")
 
@@ -183,10 +181,9 @@ def _groups(document: CompareDocument) -> dict[str, list[ValueRow]]:
     groups: dict[str, list[ValueRow]] = {name: [] for name in (*METRICS_BY_GROUP, COST)}
     groups["Consistency"].append(ValueRow("failed checks", "", [_failed_checks_cell(column) for column in columns]))
     for metric in _shown_metrics(document):
-        group = next((name for name, metrics in METRICS_BY_GROUP.items() if metric["metric"] in metrics), COST)
         phase = "" if metric["phase"] == "all" else PHASE_LABELS[metric["phase"]]
         cells = [_value_cell(metric, number, document) for number in range(len(columns))]
-        groups[group].append(ValueRow(compare_text.slice_label(metric, columns), phase, cells))
+        groups[_group_of(metric["metric"])].append(ValueRow(compare_text.slice_label(metric, columns), phase, cells))
 
     for name in METRICS_BY_GROUP:
         if not groups[name]:
@@ -195,6 +192,12 @@ def _groups(document: CompareDocument) -> dict[str, list[ValueRow]]:
         cells = [_failures_cell(_missed_thresholds(column), column) for column in columns]
         groups["Thresholds"] = [ValueRow("missed", "", cells)]
     return groups
+
+
+def _group_of(metric_name: str) -> str:
+    if measures_damage(metric_name):
+        return "Consistency"
+    return next((group for group, names in METRICS_BY_GROUP.items() if metric_name in names), COST)
 
 
 def _shown_metrics(document: CompareDocument) -> list[ComparedMetric]:
@@ -253,7 +256,7 @@ def _value_cell(metric: ComparedMetric, number: int, document: CompareDocument) 
 
 def _tone(metric: ComparedMetric, value: ColumnValue) -> Tone:
     name = metric["metric"]
-    if name in DAMAGE_METRICS and value["max"] > 0:
+    if measures_damage(name) and value["max"] > 0:
         return "red"
     if name == "downtime" and value["max"] > 0:
         return "amber"
