@@ -14,13 +14,20 @@ from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
-from chaosctl.reports.sequence.arrows import MIN_LATE_NS
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope
 from chaosctl.reports.sequence.notes import Notes
 from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step
-from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, TracedMessage, operation_of, work_id
+from chaosctl.reports.sequence.threads import (
+    MIN_LATE_NS,
+    Delivered,
+    Emitted,
+    Entry,
+    TracedMessage,
+    operation_of,
+    work_id,
+)
 from chaosctl.reports.sequence.tracing import entries_between
 from chaosctl.reports.sequence.words import answer_words, event_words, sent_words, words_for
 from chaosctl.support.units import END_OF_TIME

@@ -23,12 +23,8 @@ from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Delivered, TracedMessage, work_id
 from chaosctl.reports.sequence.words import answer_words, request_words, sent_words, words_for
 from chaosctl.support.text import printable
-from chaosctl.support.units import NS_PER_MS
 
 MAX_ERROR_CHARS = 60
-
-MIN_LATE_NS = 20 * NS_PER_MS
-"""A message that a fault delayed for longer gets a second row where it arrives."""
 
 
 class Arrows:
@@ -102,16 +98,20 @@ class Arrows:
             yield replace(arrow, receivers=(client,), lost=frozenset([client]), is_distinct=True, topic="")
         elif self._is_shown(message):
             arrow = self._arrow(message)
-            yield _with_remark(arrow, "delayed", arrow.time_ns) if _is_late(message) else arrow
+            yield _with_remark(arrow, "delayed", arrow.time_ns) if message.is_late else arrow
 
     def of_arrival(self, delivery: Delivered) -> Iterator[Arrow]:
         """Yield an arrow if a message arrives again, or so late that its first row no longer shows when."""
         message = delivery.message
-        is_duplicate = delivery.time_ns != message.delivered_ns
-        if (is_duplicate or _is_late(message)) and self._is_shown(message):
-            arrow = self._arrow(message)
-            remark = "duplicate" if is_duplicate else "arrives only now"
-            yield _with_remark(replace(arrow, rank=min(arrow.rank, StepRank.CLUE)), remark, delivery.time_ns)
+        if not (delivery.is_duplicate or message.is_late):
+            return
+        arrow = self._arrow(message)
+        if self.is_request(message) and message in self._excerpt.decisive:
+            arrow = replace(arrow, senders=(self._client_at(message.receiver),), topic="")
+        elif not self._is_shown(message):
+            return
+        remark = "duplicate" if delivery.is_duplicate else "arrives only now"
+        yield _with_remark(replace(arrow, rank=min(arrow.rank, StepRank.CLUE)), remark, delivery.time_ns)
 
     def _call_completed_by(self, message: TracedMessage) -> Call | None:
         if message.thread is None or message is not self._replies.get(message.thread):
@@ -152,11 +152,13 @@ class Arrows:
         # A distinct arrow is never folded into an earlier row as a retry. So two rounds that look alike, such as the
         # broadcasts for two writes, each keep their row. A round that reached nobody may be folded.
         is_of_call_or_periodic = message.thread is not None or message.is_periodic
+        trail = self._excerpt.trail
         arrow = Arrow(
             time_ns=message.row.time,
             senders=(message.sender,),
             receivers=(message.receiver,),
             label=words_for(message.name, message.fields, self._info.vocabulary.message_captions.get(message.name)),
+            remark="not waited for" if trail and message in trail.not_awaited else "",
             is_answer=message.row.in_reply_to is not None,
             is_distinct=is_of_call_or_periodic and _is_delivered_broadcast(message),
             rank=self._rank_of_message(message),
@@ -190,13 +192,6 @@ def _is_delivered_broadcast(message: TracedMessage) -> bool:
     is_broadcast = len(copies) > 1 and all(each.sender == message.sender for each in copies)
     has_arrived = any(each.delivered_ns is not None for each in copies)
     return is_broadcast and has_arrived
-
-
-def _is_late(message: TracedMessage) -> bool:
-    if not message.faults:
-        return False
-    arrived_ns = message.delivered_ns or 0
-    return arrived_ns - message.row.time > MIN_LATE_NS
 
 
 def _with_fate_of(message: TracedMessage, arrow: Arrow) -> Arrow:

@@ -17,11 +17,14 @@ from typing import Literal, NamedTuple
 from chaosctl.analysis.history.leadership import LeaderTerm
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.request_flow import CLIENT
-from chaosctl.reports.sequence.row_choice import RowChooser
+from chaosctl.reports.sequence.row_choice import RowChooser, rows_needed
 from chaosctl.reports.sequence.steps import MAX_LOOKBACK, Arrow, Note, Step, StepRank, changes_situation, condense
 from chaosctl.support.text import plural
 
 ROWS = 32
+
+MAX_DECISIVE_ROWS = 18
+"""The decisive steps of a failure get up to this many rows, even if that exceeds the limit."""
 
 FAR_CLIENT = f"{CLIENT} "
 """The name of the lifeline for the clients on the far side of a partition. All other clients share CLIENT.
@@ -86,6 +89,8 @@ class Diagram:
     wall: Wall | None = None
     causes: Mapping[Step, Sequence[Step]] = field(default_factory=dict)
     """The steps that directly led to each step."""
+    decisive: Sequence[Step] = ()
+    """The steps that explain a failure, the most important first. All other steps are folded before them."""
     groups: Sequence[Sequence[Step]] = ()
     """Groups of steps, the most important group first. The steps of a group get rows together or not at all.
 
@@ -97,15 +102,40 @@ class Diagram:
     """Whether each step gets a row of its own with all its words, whatever the limit."""
 
     def rows(self, limit: int | None = None) -> list[DiagramRow]:
-        """Return at most `limit` rows. By default, there is room for each essential step and a gap after it."""
+        """Return at most `limit` rows, or the decisive steps of a failure if they need more.
+
+        By default, there is room for each essential or decisive step and a gap after it. If `limit` leaves no room to
+        mark the gaps between the decisive steps, one last row counts all arrows that are left out.
+        """
         if self.is_whole:
             return self.rows_of(self.steps)
         joined = self._joined_steps
+        decisive = list(dict.fromkeys(self._positions[step] for step in self.decisive if step in self._positions))
+        decisive = decisive[: ROWS - 1]
         if limit is None:
-            essential_count = sum(step.rank == StepRank.ESSENTIAL for step in joined)
-            limit = min(2 * ROWS, max(ROWS, 2 * essential_count))
-        kept = self._most_important(limit)
+            essential = {position for position, step in enumerate(joined) if step.rank == StepRank.ESSENTIAL}
+            limit = min(2 * ROWS, max(ROWS, rows_needed(joined, essential.union(decisive))))
+        if len(joined) <= limit:
+            return self._rows_at(set(range(len(joined))))
+        if rows_needed(joined, set(decisive)) > limit:
+            return self._rows_without_gaps(decisive, limit)
+        groups = [self._positions_of(group) for group in self.groups]
+        return self._rows_at(RowChooser(joined, self._causes_by_position, limit).choose(decisive, groups))
 
+    def _rows_without_gaps(self, decisive: list[int], limit: int) -> list[DiagramRow]:
+        joined = self._joined_steps
+        kept = set(decisive[: max(limit - 1, MAX_DECISIVE_ROWS)])
+        if len(kept) + 1 == len(joined):  # The last step takes no more room than a row that counts it.
+            kept = set(range(len(joined)))
+        rows = [row for row in self._rows_at(kept) if not row.is_gap]
+        if mark := _gap_mark([step for position, step in enumerate(joined) if position not in kept]):
+            total = replace(mark, time_ns=rows[-1].step.time_ns, text=f"{mark.text} around these steps")
+            rows.append(rows[-1]._replace(step=total))
+        return rows
+
+    def _rows_at(self, kept: set[int]) -> list[DiagramRow]:
+        """Return the rows of these positions, and a mark for each gap."""
+        joined = self._joined_steps
         rows: list[DiagramRow] = []
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the status.
         for is_kept, consecutive in groupby(range(len(joined)), key=lambda position: position in kept):
@@ -130,14 +160,6 @@ class Diagram:
     def _joined_steps(self) -> list[Step]:
         """The steps after `condense` has joined equal ones. A *position* in this class is an index into this list."""
         return condense(map(self._after_restart, self.steps))
-
-    def _most_important(self, limit: int) -> set[int]:
-        """Return the positions to show in `limit` rows."""
-        joined = self._joined_steps
-        if len(joined) <= limit:
-            return set(range(len(joined)))
-        groups = [self._positions_of(group) for group in self.groups]
-        return RowChooser(joined, self._causes_by_position, limit).choose(groups)
 
     @cached_property
     def _causes_by_position(self) -> dict[int, set[int]]:
@@ -223,4 +245,6 @@ def _shows(joined: Step, step: Step) -> bool:
         has_ends = set(step.senders) <= set(joined.senders) and set(step.receivers) <= set(joined.receivers)
         has_fate = step.lost == joined.lost.intersection(step.receivers)
         return has_ends and has_fate and (joined.label, joined.remark) == (step.label, step.remark)
+    if isinstance(joined, Note) and isinstance(step, Note) and step.is_evidence and not joined.is_evidence:
+        return False
     return type(joined) is type(step) and joined.text == step.text and set(step.lifelines) <= set(joined.lifelines)

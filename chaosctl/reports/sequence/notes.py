@@ -20,8 +20,8 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, NoteKind, StepRank
-from chaosctl.reports.sequence.threads import Emitted, Entry, work_id
-from chaosctl.reports.sequence.words import circumstances_of, event_words
+from chaosctl.reports.sequence.threads import Emitted, Entry, TracedMessage, work_id
+from chaosctl.reports.sequence.words import circumstances_of, event_words, words_for
 from chaosctl.reports.wording.fault_text import describe_fault
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
@@ -72,13 +72,32 @@ class Notes:
             yield Note(
                 time_ns=row.time,
                 lifelines=(row.node,),
-                text=event_words(row, self._info),
+                text=self._event_text(event),
                 kind=event_kind(row, self._info),
                 is_evidence=row.id in self._excerpt.scope.evidence.event_ids,
                 rank=rank,
                 topic=event.name,
                 transaction=work_id(self._info, row.fields),
             )
+
+    def of_local_message(self, message: TracedMessage) -> Iterator[Note]:
+        """Yield a note for a message between two roles of one node, which gets no arrow, if a check cites it."""
+        trail = self._excerpt.trail
+        if trail is None or len(message.round.messages) > 1:  # The arrow of the other copies stands for this one too.
+            return
+        if message in [*self._excerpt.logs.cited_actions, *trail.broken_rules]:
+            words = words_for(message.name, message.fields, self._info.vocabulary.message_captions.get(message.name))
+            yield Note(time_ns=message.row.time, lifelines=(message.sender,), text=f"to itself: {words}")
+
+    def _event_text(self, event: Emitted) -> str:
+        """Return the words of an event, with "again" if the check cites an equal earlier event of its node."""
+        words = event_words(event.row, self._info)
+        cited = self._excerpt.logs.cited_actions
+        earlier = cited[: cited.index(event)] if event in cited else []
+        is_repeat = any(
+            (each.node, each.name, each.fields) == (event.node, event.name, event.fields) for each in earlier
+        )
+        return f"{words} (again)" if is_repeat else words
 
     def _start_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note:
         style = row.fault.lifeline_notes
@@ -117,6 +136,10 @@ class Notes:
         row, excerpt = event.row, self._excerpt
         if row.id in excerpt.scope.evidence.event_ids:
             return StepRank.ESSENTIAL
+        if excerpt.trail and event in excerpt.trail.broken_rules:
+            return StepRank.TURN
+        if excerpt.trail and event in excerpt.decisive and event in excerpt.trail.unlabelled_events:
+            return StepRank.CLUE
         if event not in excerpt.actions or row.event not in excerpt.logs.notable_event_names:
             return None
         if event_kind(row, self._info) != "event" or event in excerpt.logs.milestone_events:

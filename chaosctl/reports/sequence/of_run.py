@@ -88,9 +88,13 @@ def _first_failure(run: StoredRun) -> _Failure | None:
 
 
 def _excerpt_of(run: StoredRun, failure: _Failure | None) -> Excerpt:
-    if failure and failure.is_threshold:
+    if failure is None:
+        excerpt = excerpt_of_first_fault(run.recording)
+    elif failure.is_threshold:
         return excerpt_of_threshold(run.recording, failure.result)
-    excerpt = excerpt_of_check(run.recording, failure.result) if failure else excerpt_of_first_fault(run.recording)
+    else:
+        others = [check for name, check in failed_checks(run).items() if name != failure.name]
+        excerpt = excerpt_of_check(run.recording, failure.result, others)
     return replace(excerpt, lost_writes=lost_operations(run))
 
 
@@ -102,7 +106,7 @@ def _with_violation(diagram: Diagram, failure: _Failure, info: RunInfo) -> Diagr
         times_ns.append(result.overdue.until_ns or info.end_ns)
     text = printable(f"{failure.name}: {result.why}")
     violation = Note(time_ns=max(times_ns), text=text, kind="violation", rank=StepRank.ESSENTIAL)
-    return replace(diagram, steps=[*diagram.steps, violation])
+    return replace(diagram, steps=[*diagram.steps, violation], decisive=[violation, *diagram.decisive])
 
 
 def _diagram_of_counterexample(run: StoredRun, failed: CheckResult | None) -> Diagram:
@@ -135,6 +139,7 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
         steps=list(_on_lifelines(steps, names)),
         caption=_caption(recording.info),
         causes=priorities.causes,
+        decisive=priorities.decisive_steps(),
         groups=list(priorities.groups()),
         key_steps=list(_on_lifelines(list(key_steps_of(recording, excerpt)), nodes)),
         faults=Phases.of(recording).faults,
@@ -171,6 +176,8 @@ def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -
                 # Draw the answer where it was sent. At its arrival, it would seem to come from a node that is down.
                 answer = unplaced.pop(completion.index).step
                 yield DrawnStep(completion, replace(answer, time_ns=entry.row.time))
+            case TracedMessage() if entry.sender == entry.receiver:
+                yield from _showing(entry, notes.of_local_message(entry))
             case TracedMessage():
                 yield from _showing(entry, arrows.of_departure(entry))
             case Delivered():

@@ -1,7 +1,8 @@
 """Tells which steps of an excerpt explain which, and which of them the reader needs most.
 
-A diagram has few rows. It fills them with groups of steps, such as all steps of one operation. A group is drawn whole
-and with all its causes, or not at all. The groups come in this order:
+A diagram has few rows. The decisive steps of a failure get theirs first (excerpt/trail.py). It fills the other rows
+with groups of steps, such as all steps of one operation. A group is drawn whole and with all its causes, or not at all.
+The groups come in this order:
 
 1. The faults, the evidence of a failure, and what the faults targeted.
 2. The changes of the leader that precede a failure, the latest first. Then the first change and its election.
@@ -18,8 +19,10 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
+from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.logs import MAX_DISTANCE
 from chaosctl.reports.sequence.excerpt.scope import MAX_FAULTS, is_scripted
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Action, Delivered, Entry, Thread, TracedMessage
@@ -47,6 +50,31 @@ class Priorities:
         """The steps that directly led to each step."""
         self._link_answers_to_requests()
         self._link_actions()
+
+    def decisive_steps(self) -> list[Step]:
+        """Return the steps that explain a failed check, the nearest to its evidence first, and then the latest."""
+        if self._excerpt.trail is None:
+            return []
+        distances: dict[Step, int] = {}
+        for action, distance in self._excerpt.decisive.items():
+            if step := self._operation_step(action):
+                distances[step] = distance
+        for entry, step in self._drawn:
+            if (own_distance := self._distance_of(entry, step)) is not None:
+                distances[step] = own_distance
+        return sorted(distances, key=lambda step: (distances[step], -step.time_ns))
+
+    def _distance_of(self, entry: Entry, step: Step) -> int | None:
+        """Return how far a step is from the evidence (excerpt/trail.py), or None if it is not decisive."""
+        if step.rank == StepRank.ESSENTIAL:
+            if not isinstance(entry, FaultRow):
+                return -1  # The evidence comes before all else at distance 0.
+            if isinstance(entry.fault, LinkFault):  # The arrows show what it did to messages.
+                return MAX_DISTANCE
+            return 0 if entry.phase == "applied" else 1
+        if isinstance(entry, Delivered) and entry.time_ns <= self._excerpt.scope.evidence.seen_ns:
+            return self._excerpt.decisive.get(entry.message)
+        return self._excerpt.decisive.get(entry) if isinstance(entry, Action) else None
 
     def groups(self) -> Iterator[list[Step]]:
         """Yield the groups, the most important first."""

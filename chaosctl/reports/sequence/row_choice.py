@@ -1,12 +1,12 @@
 """Chooses the steps that get a row, if a diagram has more steps than rows.
 
-A step gets a row only together with all that caused it. Only an essential step, such as a fault or the evidence of a
-failure, keeps its row if there is no room for its causes.
+A step gets a row only together with all that caused it. Only an essential step, such as a fault, or a decisive step
+of a failure keeps its row if there is no room for its causes.
 """
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
-from itertools import accumulate, pairwise
+from itertools import pairwise
 
 from chaosctl.reports.sequence.steps import Arrow, Step, StepRank
 
@@ -22,14 +22,14 @@ class RowChooser:
         self._causes = causes
         self._limit = limit
         self._turning_points = [position for position, step in enumerate(steps) if step.rank.is_turning_point] or [0]
-        self._arrow_count_before = [0, *accumulate(isinstance(step, Arrow) for step in steps)]
         self._kept: set[int] = set()
 
-    def choose(self, groups: Sequence[set[int]]) -> set[int]:
-        """Return the positions to show. The steps of a group get rows together or not at all."""
+    def choose(self, decisive: Sequence[int], groups: Sequence[set[int]]) -> set[int]:
+        """Return the positions to show, which include `decisive`. A group is shown whole or not at all."""
         ranked = sorted(range(len(self._steps)), key=self._priority)
         grouped = set().union(*groups)
 
+        self._kept = set(decisive)
         self._keep_essential_steps(ranked)
         for group in groups:
             self._keep_if_room(self._with_causes(group))
@@ -62,20 +62,8 @@ class RowChooser:
                 self._keep_if_room(self._with_causes({position + 1}))
 
     def _keep_if_room(self, positions: set[int]) -> None:
-        if self._rows_needed(self._kept | positions) <= self._limit:
+        if rows_needed(self._steps, self._kept | positions) <= self._limit:
             self._kept |= positions
-
-    def _rows_needed(self, positions: set[int]) -> int:
-        """Count a row for each position, and one for each later gap that hides an arrow.
-
-        Of arrows 1 to 7, keeping 2, 3 and 6 takes five rows: 2, 3, "2 more arrows", 6, "1 more arrow".
-        """
-        rows = len(positions)
-        for above, below in pairwise([*sorted(positions), len(self._steps)]):
-            hidden_arrows = self._arrow_count_before[below] - self._arrow_count_before[above + 1]
-            if hidden_arrows:
-                rows += 1
-        return rows
 
     def _with_causes(self, positions: set[int]) -> set[int]:
         found = set(positions)
@@ -86,3 +74,15 @@ class RowChooser:
                     found.add(cause)
                     pending.append(cause)
         return found
+
+
+def rows_needed(steps: Sequence[Step], positions: set[int]) -> int:
+    """Count a row for each position, and one for each later gap that hides an arrow.
+
+    Of arrows 1 to 7, keeping 2, 3 and 6 takes five rows: 2, 3, "2 more arrows", 6, "1 more arrow".
+    """
+    rows = len(positions)
+    for above, below in pairwise([*sorted(positions), len(steps)]):
+        if any(isinstance(steps[position], Arrow) for position in range(above + 1, below)):
+            rows += 1
+    return rows

@@ -21,6 +21,10 @@ from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
+from chaosctl.support.units import NS_PER_MS
+
+MIN_LATE_NS = 20 * NS_PER_MS
+"""A message that a fault delayed for longer gets a second row where it arrives."""
 
 Thread = int | None
 """The index of an operation's invocation, or a negative number if we missed that. None stands for the background."""
@@ -51,6 +55,18 @@ class TracedMessage:
     def name(self) -> str:
         return self.row.type
 
+    @property
+    def node(self) -> str:
+        """The node or client that acted."""
+        return self.sender
+
+    @property
+    def is_late(self) -> bool:
+        """Whether a fault has delayed it noticeably."""
+        if not self.faults or self.delivered_ns is None:
+            return False
+        return self.delivered_ns - self.row.time > MIN_LATE_NS
+
 
 @dataclass(eq=False, slots=True)
 class MessageRound:
@@ -76,6 +92,7 @@ class Delivered:
 
     time_ns: int
     message: TracedMessage
+    is_duplicate: bool = False
 
 
 @dataclass(eq=False)
@@ -101,6 +118,10 @@ class Emitted:
             sign = "-" if edit.removed else "="
             edits.add(f"{edit.path[0]}{sign}")
         return " ".join(sorted(edits))
+
+    @property
+    def node(self) -> str:
+        return self.row.node
 
     @property
     def fields(self) -> dict[str, Any]:

@@ -17,12 +17,14 @@ Programs other than patterns record no causes. We then assume that a node reacts
 received, and the diagram says so.
 """
 
-from collections import defaultdict
+from collections import defaultdict, deque
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.history.order import Row, body_of, rows_in_order
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
+from chaosctl.analysis.history.spans import Span, merge_spans
 from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
@@ -52,7 +54,9 @@ The messages must also be spread over more than half of the time span.
 """
 
 
-def entries_between(recording: Recording, start_ns: int, end_ns: int, *, may_skip: bool = True) -> list[Entry]:
+def entries_between(
+    recording: Recording, start_ns: int, end_ns: int, *, may_skip: bool = True, decisive: Sequence[Span] = ()
+) -> list[Entry]:
     """Return at most MAX_ENTRIES of what happened in a closed time span, in order. Raises BadInput for a damaged log.
 
     In a busy run, we skip rows to save room for what follows the start or the end of a later fault:
@@ -60,23 +64,30 @@ def entries_between(recording: Recording, start_ns: int, end_ns: int, *, may_ski
         start_ns                                 fault
         |-- ENTRIES_BEFORE_SKIPPING --| skipped  |-- ENTRIES_AFTER_FAULT --| skipped
 
-    A row that tells what became of a known message is never skipped.
+    A row that tells what became of a known message is never skipped. Nor is a row in one of the short `decisive`
+    spans, which may lie long before `start_ns`, and may add another MAX_ENTRIES.
     """
     tracker = _Tracker(recording)
     entries: list[Entry] = []
     skip_from = ENTRIES_BEFORE_SKIPPING
+    upcoming = deque(merge_spans(decisive))
+    limit = 2 * MAX_ENTRIES if decisive else MAX_ENTRIES
     for row in rows_in_order(recording):
-        if row.time > end_ns or len(entries) >= MAX_ENTRIES:
+        if row.time > end_ns or len(entries) >= limit:
             break
         if isinstance(row, FaultRow):
             skip_from = max(skip_from, len(entries) + ENTRIES_AFTER_FAULT)
-        if row.time < start_ns:
-            continue
-        if may_skip and len(entries) >= skip_from and not tracker.continues(row):
-            continue
+        while upcoming and upcoming[0][1] < row.time:
+            upcoming.popleft()
+        is_decisive = bool(upcoming) and upcoming[0][0] <= row.time
+        if not is_decisive:
+            if row.time < start_ns or len(entries) >= MAX_ENTRIES:
+                continue
+            if may_skip and len(entries) >= skip_from and not tracker.continues(row):
+                continue
         if entry := tracker.entry(row):
             entries.append(entry)
-    messages = [entry for entry in entries if isinstance(entry, TracedMessage)]
+    messages = [entry for entry in entries if isinstance(entry, TracedMessage) and entry.row.time >= start_ns]
     _mark_periodic(messages, recording.info.vocabulary.election_messages)
     return entries
 
@@ -181,10 +192,11 @@ class _Tracker:
             message.lost_because = "" if message.delivered_ns is not None else row.why
             return None
         message.lost_because = ""
-        if message.delivered_ns is None:
+        is_duplicate = message.delivered_ns is not None
+        if not is_duplicate:
             message.delivered_ns = row.time
         self._last_seen_by_node_and_thread[message.receiver, message.thread] = message
-        delivery = self._last_delivery_by_node[message.receiver] = Delivered(row.time, message)
+        delivery = self._last_delivery_by_node[message.receiver] = Delivered(row.time, message, is_duplicate)
         return delivery
 
     def _emitted(self, row: EventRow) -> Emitted | None:

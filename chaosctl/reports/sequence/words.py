@@ -81,6 +81,8 @@ def event_words(row: EventRow, info: RunInfo) -> str:
     """Return the words for an event of a node, or for a change of its variables. Raises BadInput for a damaged row."""
     if change := change_in(row):
         return change_words(change)
+    if row.event == "answered_early":  # The library of the nodes emits this event, so no pattern gives it a caption.
+        return f"sends {_value_text(row.fields.get('answer'))} before its fsync"
     return words_for(row.event, row.fields, info.vocabulary.event_captions.get(row.event))
 
 
@@ -137,7 +139,7 @@ def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
     for step in steps[:MAX_ITEMS]:
         match step:
             case ["r", key, value] if is_answer:
-                clauses.append(f"key {_value_text(key)} is {_value_text(value) or 'empty'}")
+                clauses.append(f"key {_value_text(key)} is {_newest_items(value) or 'empty'}")
             case ["r", key, _]:
                 clauses.append(f"read key {_value_text(key)}")
             case [f, key, value] if not is_answer:
@@ -146,6 +148,13 @@ def _transaction_words(steps: list[Any], *, is_answer: bool) -> str:
     if clauses and len(steps) > MAX_ITEMS:
         clauses.append("...")
     return ", ".join(clauses)
+
+
+def _newest_items(value: Any) -> str:
+    """Return a long list as "[... 12 13]", because its end shows which appends a read has seen."""
+    if isinstance(value, list) and len(value) > MAX_ITEMS:
+        return _value_text(["...", *value[-2:]])
+    return _value_text(value)
 
 
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:

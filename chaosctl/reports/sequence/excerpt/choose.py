@@ -1,9 +1,10 @@
 """Puts together the excerpt of a pass, a failed check or a missed threshold. A damaged log raises BadInput."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.findings import CheckResult, Rank
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.reports.sequence.excerpt.examples import ExampleCalls, early_calls
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
@@ -13,6 +14,7 @@ from chaosctl.reports.sequence.excerpt.followed import (
     calls_of_script,
     required_threads,
     victim_of,
+    writes_behind_final_reads,
 )
 from chaosctl.reports.sequence.excerpt.logs import read_logs
 from chaosctl.reports.sequence.excerpt.scope import (
@@ -23,6 +25,7 @@ from chaosctl.reports.sequence.excerpt.scope import (
     scope_of_first_fault,
     with_earlier_faults,
 )
+from chaosctl.reports.sequence.excerpt.trail import Trail
 
 
 def excerpt_of_first_fault(recording: Recording) -> Excerpt:
@@ -50,9 +53,13 @@ def excerpt_of_first_fault(recording: Recording) -> Excerpt:
     return Excerpt(scope, logs, followed.calls, followed.threads)
 
 
-def excerpt_of_check(recording: Recording, failed: CheckResult) -> Excerpt:
-    """Return the excerpt that explains a failed check."""
+def excerpt_of_check(recording: Recording, failed: CheckResult, others: Iterable[CheckResult] = ()) -> Excerpt:
+    """Return the excerpt that explains a failed check. `others` are the other checks that have failed."""
     scope = with_earlier_faults(recording, scope_of_failure(recording, failed))
+    writes = writes_behind_final_reads(recording, scope)
+    broken_rules = _cited_ids(check for check in others if check.rank is Rank.PROTOCOL)
+    evidence = replace(scope.evidence, calls=writes | scope.evidence.calls, ids_of_broken_rules=broken_rules)
+    scope = replace(scope, evidence=evidence)
     script: list[Call] = []
     # A service that only elects a leader has no operations, and so counts as scripted even if its plan is long.
     if is_scripted(recording) and not is_long_plan(recording):
@@ -70,7 +77,7 @@ def excerpt_of_check(recording: Recording, failed: CheckResult) -> Excerpt:
     followed.add_threads({*named, *required_threads(logs, victim)})
     if not is_scripted(recording):
         followed.add_calls(ExampleCalls(recording, scope, logs, victim).choose())
-    return Excerpt(scope, logs, followed.calls, followed.threads)
+    return Excerpt(scope, logs, followed.calls, followed.threads, trail=Trail(recording.info, scope, logs))
 
 
 def excerpt_of_threshold(recording: Recording, missed: CheckResult) -> Excerpt:
@@ -82,3 +89,11 @@ def excerpt_of_threshold(recording: Recording, missed: CheckResult) -> Excerpt:
     scope = scope_of_failure(recording, CheckResult(missed.result, evidence=cited[:1]))
     calls = scope.evidence.calls
     return Excerpt(scope, read_logs(recording, scope), calls, threads=set(calls), has_background=False)
+
+
+def _cited_ids(checks: Iterable[CheckResult]) -> frozenset[str | int]:
+    ids: set[str | int] = set()
+    for check in checks:
+        for piece in check.evidence:
+            ids.update(piece.events, piece.messages)
+    return frozenset(ids)

@@ -6,7 +6,7 @@ election. Then it adds the causes of all these actions. threads.py has an exampl
 """
 
 from collections import Counter
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -14,6 +14,7 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.reports.sequence.excerpt.examples import MAX_CANDIDATES
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import MAX_SCRIPTED_CALLS, ExcerptScope
+from chaosctl.reports.sequence.excerpt.trail import Trail
 from chaosctl.reports.sequence.threads import Action, Emitted, TracedMessage, threads_of, with_causes
 
 MAX_THREADS_OF_RARE_NAME = 2 * MAX_SCRIPTED_CALLS
@@ -33,6 +34,13 @@ class Excerpt:
     has_background: bool = True
     lost_writes: frozenset[int] = frozenset()
     """The acknowledged writes that the diagram marks as lost later, by the index of their invocation."""
+    trail: Trail | None = None
+    """The actions that decided a failed check."""
+
+    @property
+    def decisive(self) -> Mapping[Action, int]:
+        """The actions of the trail, each with its distance from the evidence."""
+        return self.trail.distances if self.trail else {}
 
     def spans(self, time_ns: int) -> bool:
         """Return whether the background at this time is shown."""
@@ -46,6 +54,7 @@ class Excerpt:
         """
         wanted: list[Action] = [
             *self.logs.cited_actions,
+            *self.decisive,
             *self.logs.fault_targets,
             *self.events_after_healing,
             *self.logs.milestone_events,

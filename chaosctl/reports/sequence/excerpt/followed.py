@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_index
 from chaosctl.reports.sequence.threads import Emitted, thread_of_command, threads_of
@@ -66,6 +67,30 @@ def calls_named_by_evidence(recording: Recording, logs: ExcerptLogs) -> dict[int
     """Return the operations whose commands the cited events name, such as a write that a node has applied."""
     threads = {thread_of_command(event, logs.messages) for event in logs.cited_actions if isinstance(event, Emitted)}
     return calls_by_index(call for call in calls_of(recording) if call.invoked.index in threads)
+
+
+def writes_behind_final_reads(recording: Recording, scope: ExcerptScope) -> dict[int, Call]:
+    """Return the requests that may have done the damage, if the evidence has only final reads, which merely find it.
+
+    These are the writes whose values the reads have returned or missed. If the history does not tell, we take a request
+    whose outcome a fault has left open, or else the last request that the final reads must reflect.
+    """
+    evidence = scope.evidence
+    if evidence.event_ids or not evidence.calls or not all(call.invoked.final for call in evidence.calls.values()):
+        return {}
+    visibility = visibility_of(recording)
+    found: list[Call] = []
+    for read in visibility.reads:
+        if read.invocation_index in evidence.calls and not visibility.is_guess:
+            returned = [each for each in visibility.writes if each.key == read.key and [each.value] == read.values]
+            found += [write.call for write in [*returned[-1:], *read.missed[:1]]]
+    if found:
+        return calls_by_index(found)
+
+    kinds_of_reads = {call.invoked.f for call in evidence.calls.values()}
+    requests = [call for call in workload_calls(recording) if call.invoked.f not in kinds_of_reads]
+    indeterminate = [call for call in requests if call.outcome not in ("ok", "fail")]
+    return calls_by_index(indeterminate[:1] or requests[-1:])
 
 
 def victim_of(recording: Recording, scope: ExcerptScope, logs: ExcerptLogs) -> int | None:

@@ -1,7 +1,9 @@
 """Reads the logs around the scope of an excerpt, and finds its evidence, milestones and fault targets in them."""
 
+from collections import deque
 from collections.abc import Sequence
 from functools import cached_property
+from itertools import takewhile
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import FaultPeriod
@@ -17,6 +19,11 @@ from chaosctl.support.units import NS_PER_MS
 
 SHORT_MARGIN_NS = 100 * NS_PER_MS
 """How long after a milestone or an early operation the logs are read."""
+
+MAX_DISTANCE = 2
+"""How many messages we follow back from the one that caused a cited step: from a vote to its request, and one more."""
+
+MAX_HELD_BACK = 5
 
 
 class ExcerptLogs:
@@ -93,23 +100,57 @@ def read_logs(
     first_ns = min([scope.start_ns, *(call.invoked.time for call in calls)]) - MARGIN_NS
     last_ns = max([scope.end_ns + 2 * MARGIN_NS, scope.evidence.last_ns, *(call.ended_ns for call in calls)])
     spans = [(first_ns, last_ns)]
+    decisive = [(at_ns - SHORT_MARGIN_NS, at_ns + SHORT_MARGIN_NS) for at_ns in _decisive_times_ns(recording, scope)]
     for fault in scope.faults:  # For a fault before `first_ns`, read only the instants of its start and end.
-        spans += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
+        decisive += [(at_ns, at_ns + 1) for at_ns in (fault.start_ns, fault.end_ns) if at_ns < first_ns]
     spans += [(each.time_ns - MARGIN_NS, each.time_ns + SHORT_MARGIN_NS) for each in scope.milestones]
     if early:
         spans.append((min(call.invoked.time for call in early), early[-1].ended_ns + SHORT_MARGIN_NS))
     entries: list[Entry] = []
     for span in merge_spans(spans):
-        entries += entries_between(recording, *span)
+        entries += entries_between(recording, *span, decisive=decisive)
     return ExcerptLogs(recording.info, scope, entries)
+
+
+def _decisive_times_ns(recording: Recording, scope: ExcerptScope) -> list[int]:
+    """Return when the evidence happened, and when the messages behind it were sent and delivered, however long ago.
+
+    These messages are the recorded causes of the cited events, and the last ones that a fault has held back.
+    """
+    evidence = scope.evidence
+    if not scope.is_of_failure:
+        return []
+    sent: dict[int, tuple[int, int]] = {}  # The time and the cause of each message, by its ID.
+    delivered_ns: dict[int, int] = {}
+    held_back: deque[int] = deque(maxlen=MAX_HELD_BACK)
+    for row in takewhile(lambda row: row.time <= evidence.last_ns, recording.messages()):
+        if row.status == "sent":
+            sent[row.id] = row.time, row.cause
+        elif row.status == "delivered":
+            delivered_ns[row.id] = row.time
+            if row.faults:
+                held_back.append(row.id)
+
+    events = [row for row in recording.events if row.id in evidence.event_ids]
+    times_ns = [row.time for row in events]
+    for call in evidence.calls.values():
+        times_ns += [row.time for row in call.rows]
+    message_ids = {*evidence.message_ids, *held_back, *(row.cause for row in events)}
+    for _ in range(MAX_DISTANCE + 1):
+        causes = set()
+        for message_id in message_ids & sent.keys():
+            sent_ns, cause = sent[message_id]
+            times_ns += [sent_ns, delivered_ns.get(message_id, sent_ns)]
+            causes.add(cause)
+        message_ids = causes
+    return times_ns
 
 
 def _is_trigger(action: Action, fault: FaultPeriod) -> bool:
     """Return whether an action, which happened close to the start of a fault, is what the fault waited for."""
     if action.name == "point_reached":
         return True
-    node = action.sender if isinstance(action, TracedMessage) else action.row.node
-    return node == fault.row.fired_by and action.name == fault.row.trigger
+    return action.node == fault.row.fired_by and action.name == fault.row.trigger
 
 
 def _obeys_operator(action: Action, fault: FaultPeriod) -> bool:

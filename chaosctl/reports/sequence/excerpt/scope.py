@@ -44,6 +44,13 @@ class ShownEvidence:
     message_ids: frozenset[int] = frozenset()
     last_ns: int = 0
     """The time of the last evidence, or 0 without any."""
+    seen_ns: int = 0
+    """When the damage was certain. This is later than `last_ns` if the check has waited for something in vain."""
+    is_overdue: bool = False
+    awaited_nodes: tuple[str, ...] = ()
+    """The nodes for which the check has waited."""
+    ids_of_broken_rules: frozenset[str | int] = frozenset()
+    """The events and messages that the other failed checks of the protocol cite."""
 
 
 @dataclass(frozen=True)
@@ -122,13 +129,16 @@ def scope_of_failure(recording: Recording, check: CheckResult) -> ExcerptScope:
         start_ns = min((fault.start_ns for fault in faults if fault.start_ns > 0), default=0)
         if is_seen_at_the_end:
             end_ns = max(last_ns, *(fault.end_ns + MARGIN_NS for fault in faults))
-    return ExcerptScope(start_ns, end_ns, faults, _shown_evidence(check, calls, last_ns=max(times_ns, default=0)))
+    evidence = _shown_evidence(check, calls, last_ns=max(times_ns, default=0))
+    seen_ns = max(evidence.last_ns, phases.end_ns) if is_seen_at_the_end else evidence.last_ns
+    return ExcerptScope(start_ns, end_ns, faults, replace(evidence, seen_ns=seen_ns))
 
 
 def _shown_evidence(check: CheckResult, calls: list[Call], last_ns: int) -> ShownEvidence:
     events: set[str] = set()
     messages: set[int] = set()
-    for piece in check.evidence[:MAX_PIECES]:
+    pieces = [piece for piece in check.evidence if piece.events or piece.messages]
+    for piece in pieces[:MAX_PIECES]:
         events.update(piece.events[:MAX_CITED_PER_PIECE])
         messages.update(piece.messages[:MAX_CITED_PER_PIECE])
     return ShownEvidence(
@@ -136,6 +146,8 @@ def _shown_evidence(check: CheckResult, calls: list[Call], last_ns: int) -> Show
         event_ids=frozenset(events),
         message_ids=frozenset(messages),
         last_ns=last_ns,
+        is_overdue=check.overdue is not None,
+        awaited_nodes=check.overdue.waits_for if check.overdue else (),
     )
 
 
@@ -173,7 +185,7 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
         missed, stuck = check.contradiction.missed, check.contradiction.stuck
         others = check.contradiction.involved[-MAX_INVOLVED:]
         if missed is None:
-            cited = [*others, stuck]
+            cited = [*others, stuck, check.contradiction.until]
         elif _is_confirmed_before(by_row.get(missed), by_row.get(stuck)):
             cited = [missed, stuck]
         else:
@@ -201,7 +213,7 @@ def _typical_rows(recording: Recording, evidence: Sequence[Evidence], by_row: di
     if not pieces:
         return []
     damage = pieces[0]
-    for piece in pieces:
+    for piece in pieces[:-1]:
         call = by_row.get(piece.operations[0])
         if call and went_to_leader(recording, call):
             damage = piece
