@@ -14,6 +14,7 @@ from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.experiment.promises import promised_checks
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of
@@ -246,7 +247,8 @@ def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
     builder = history(service(), "100 n1 w1; 900 n1 w2; 2000 n1 r1; 2100 n2 r1; end n1 r1; end n2 r1")
     builder.fault(200, 300, "pause", name="earlier", targets=["n2"]).fault(1000, 1200, targets=list(NODES))
     summary = summary_of(judged(builder.fault(1500, 1600, "pause", name="later", targets=["n2"])))
-    assert [summary.fault.text.count(word) for word in ("earlier", "crash", "later", "any or all")] == [0, 1, 1, 1]
+    assert [summary.fault.text.count(word) for word in ("earlier", "crash", "later", "not proven")] == [1, 1, 1, 1]
+    assert not blame_of(summary.run).causes
 
 
 def test_a_threshold_that_was_missed_before_the_fault_does_not_blame_it(store):
@@ -277,4 +279,4 @@ def test_a_stale_read_does_not_date_a_loss(judged, later):
 def test_a_loss_that_no_read_can_date_has_candidates(judged):
     run = judged(with_faults(history(service(), "100 n1 w1; 200 n2 r1; end n1 r; end n2 r")))
     assert answers(run)[-1] == ["split", "crash-all"]
-    assert summary_of(run).fault.note == "any or all of these 2 faults"
+    assert summary_of(run).fault.note == "came before; not proven to be the cause"

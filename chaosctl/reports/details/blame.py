@@ -1,10 +1,34 @@
-"""Tells which faults have caused the failure of a run, and which only came before it."""
+"""Tells which faults have caused the failure of a run, and which only came before it.
 
+`harms.py` finds the *suspects* of each damage by their time. But time proves no cause: a crash may hit a transfer that
+a bug would have lost anyway. So a suspect is the cause only if the evidence leads to it, and to no other fault:
+
+    n2 commits, crashes, and commits again                the crash is the cause
+    n2 rejects a transfer, crashes, and gets the retry    the crash only came before, because the retry made up for it
+    a delayed message reaches a node that has crashed     both came before, because either may have been enough
+
+One recording cannot show what would have happened without a fault. `chaosctl shrink` finds that out with more runs.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
+from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.reports.details.harms import blamed_faults, distinct_causes
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.verdict.losses import are_one_cause, faults_between
+from chaosctl.faults.link_faults import LinkFault
+from chaosctl.faults.partition import Partition
+from chaosctl.reports.details.harms import BlamedFaults, distinct_causes, failed_checks
+from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check
+from chaosctl.reports.sequence.excerpt.followed import writes_behind_final_reads
+from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
+from chaosctl.reports.sequence.threads import Delivered, TracedMessage
+from chaosctl.support.errors import BadInput
 
 
 class Blame(NamedTuple):
@@ -18,11 +42,144 @@ class Blame(NamedTuple):
 
 def blame_of(run: StoredRun) -> Blame:
     """Return the faults behind the failed checks of a run. Both fields are empty if no check has failed."""
-    suspects = [fault for _harm, cause in distinct_causes(run) for fault in cause.faults]
-    by_occurrence = {fault.row.occurrence: fault for fault in suspects}
-    faults = sorted(by_occurrence.values(), key=lambda fault: fault.start_ns)
-    causes = blamed_faults(run)
-    return Blame(
-        causes=tuple(fault for fault in faults if fault in causes),
-        earlier=tuple(fault for fault in faults if fault not in causes),
-    )
+    known: tuple[StoredRun, Blame] | None = run.recording.cache.get(Blame)
+    if known is None or known[0] is not run:  # `check` judges one recording twice.
+        known = run.recording.cache[Blame] = run, _find_blame(run)
+    return known[1]
+
+
+def _find_blame(run: StoredRun) -> Blame:
+    recording = run.recording
+    checks = failed_checks(run)
+    causes: list[FaultPeriod] = []
+    before: list[FaultPeriod] = []
+    for harm, suspects in distinct_causes(run):
+        before += suspects.faults
+        if _are_cause(recording, suspects.faults, _finding_behind(suspects, checks[harm.check])):
+            causes += suspects.faults
+    # A stepwise run has seen the system recover from each earlier step. In other runs, any earlier fault may matter.
+    if not recording.info.setup.is_stepwise:
+        for check in checks.values():
+            before += faults_between(recording, 0, scope_of_failure(recording, check).evidence.seen_ns)
+    return Blame(_in_order(causes), _in_order(fault for fault in before if fault not in causes))
+
+
+def _in_order(faults: Iterable[FaultPeriod]) -> tuple[FaultPeriod, ...]:
+    by_occurrence = {fault.row.occurrence: fault for fault in faults}
+    return tuple(sorted(by_occurrence.values(), key=lambda fault: (fault.start_ns, fault.row.occurrence)))
+
+
+def _finding_behind(suspects: BlamedFaults, check: CheckResult) -> CheckResult:
+    """Return the finding whose evidence has led to these suspects. For a missed write, the check may cite another."""
+    if suspects.miss is None:
+        return check
+    operations = suspects.miss.write.invoked.index, suspects.miss.read.invoked.index
+    return CheckResult(Verdict.FAIL, evidence=[Evidence("", operations=operations)])
+
+
+def _are_cause(recording: Recording, suspects: Sequence[FaultPeriod], finding: CheckResult) -> bool:
+    if not suspects or not are_one_cause(recording, suspects):
+        return False
+    # In these cases, the run has seen the system work just before the fault, and fail after it.
+    has_stopped = finding.has_exits or any(piece.faults for piece in finding.evidence if finding.rank is Rank.PROGRESS)
+    if recording.info.setup.is_stepwise or has_stopped:
+        return True
+    try:
+        if recording.info.has_real_programs:
+            return _has_met_requests(recording, suspects[0], finding)
+        return _TracedFinding(recording, finding).leads_to(suspects[0])
+    except BadInput:  # A damaged log must not hide the verdict.
+        return False
+
+
+def _has_met_requests(recording: Recording, fault: FaultPeriod, finding: CheckResult) -> bool:
+    """Return whether a fault was active between the request whose data is damaged and the discovery of the damage."""
+    if (flow := first_request(recording, finding)) and fault in flow.faults:
+        return True
+    scope = scope_of_failure(recording, finding)
+    calls = scope.evidence.calls | writes_behind_final_reads(recording, scope)
+    times_ns = [call.invoked.time for call in calls.values()]
+    times_ns += [piece.time_ns for piece in finding.evidence if piece.time_ns is not None]
+    if finding.overdue:
+        times_ns.append(finding.overdue.since_ns)
+    return any(time_ns <= fault.end_ns for time_ns in times_ns)
+
+
+class _TracedFinding:
+    """A finding with the messages and events that led to it (sequence/excerpt/trail.py)."""
+
+    def __init__(self, recording: Recording, finding: CheckResult) -> None:
+        excerpt = excerpt_of_check(recording, finding)
+        assert excerpt.trail is not None, "the excerpt of a check has a trail"
+        self._recording = recording
+        self._trail = excerpt.trail
+        self._logs = excerpt.logs
+        self._evidence = excerpt.scope.evidence
+        self._actions = list(dict.fromkeys([*self._trail.work, *self._trail.causes]))
+        self._messages = [action for action in self._actions if isinstance(action, TracedMessage)]
+        # A message that was sent later could not have arrived before the damage, so its fate does not matter.
+        between_nodes = [each for each in self._logs.messages if each.sender != each.receiver]
+        latencies_ns = (each.delivered_ns - each.row.time for each in between_nodes if each.delivered_ns is not None)
+        self._last_departure_ns = self._evidence.seen_ns - min(latencies_ns, default=0)
+
+    def leads_to(self, suspect: FaultPeriod) -> bool:
+        """Return whether the suspect is the only fault that has hit the work behind the finding.
+
+        A fault can also act through what it has left on a node, which no message shows. That counts only if no other
+        fault has disturbed the same nodes.
+        """
+        if self._was_made_up_for(suspect):
+            return False
+        faults = faults_between(self._recording, 0, self._evidence.seen_ns)
+        if hitting := [fault for fault in faults if self._has_hit_work(fault)]:
+            return hitting == [suspect]
+        return [fault for fault in faults if self._has_disturbed_nodes(fault)] == [suspect]
+
+    def _was_made_up_for(self, fault: FaultPeriod) -> bool:
+        """Return whether a fault came after all cited steps, and each message that it stopped arrived on a retry."""
+        if self._evidence.last_ns > fault.start_ns:
+            return False
+        lost = [each for each in self._messages if each.lost_because and _has_affected(fault, each)]
+        last_attempts = {(each.sender, each.receiver, each.name): each for each in self._messages}
+        return bool(lost) and not any(
+            last_attempts[each.sender, each.receiver, each.name].lost_because for each in lost
+        )
+
+    def _has_hit_work(self, fault: FaultPeriod) -> bool:
+        """Return whether a fault changed the fate of one of the messages, or stopped or separated the nodes at work."""
+        duplicated = {each.message for each in self._logs.entries if isinstance(each, Delivered) and each.is_duplicate}
+        for message in self._messages:
+            is_disturbed = message.lost_because or message.is_late or message in duplicated
+            is_in_time = message.row.time <= self._last_departure_ns
+            if is_disturbed and is_in_time and fault.row.occurrence in message.faults:
+                return True
+
+        times_ns = [action.row.time for action in self._actions if action.node in fault.row.targets]
+        if fault.row.is_crash_start:
+            return any(time_ns <= fault.start_ns for time_ns in times_ns)
+        if fault.row.fault.stops_node_as or fault.row.fault.holds_one_task:
+            return any(fault.start_ns <= time_ns <= fault.end_ns for time_ns in times_ns)
+        is_during_work = any(fault.start_ns <= action.row.time <= fault.end_ns for action in self._actions)
+        return is_during_work and any(self._trail.cited_nodes.issuperset(cut) for cut in fault.row.cuts)
+
+    def _has_disturbed_nodes(self, fault: FaultPeriod) -> bool:
+        nodes = self._trail.nodes
+        if not isinstance(fault.row.fault, LinkFault | Partition):
+            # All nodes notice what happens to their leader.
+            leaders = {
+                term.node for term in terms_of(self._recording) if term.start_ns <= fault.start_ns <= term.end_ns
+            }
+            return not (nodes | leaders).isdisjoint(fault.row.targets)
+        # The fault may lie before the excerpt, so we read the whole log.
+        sent_in_time = set()
+        for row in takewhile(lambda row: row.time <= self._evidence.seen_ns, self._recording.messages()):
+            if row.status == "sent" and row.dest in nodes and row.time <= self._last_departure_ns:
+                sent_in_time.add(row.id)
+            if fault.row.occurrence in row.faults and row.id in sent_in_time:
+                return True
+        return False
+
+
+def _has_affected(fault: FaultPeriod, message: TracedMessage) -> bool:
+    is_to_target = message.receiver in fault.row.targets and fault.start_ns <= message.row.time <= fault.end_ns
+    return is_to_target or fault.row.occurrence in message.faults

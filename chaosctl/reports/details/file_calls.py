@@ -18,7 +18,7 @@ from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES, name_nodes
 from chaosctl.node.file_points import PHASES, split_point, torn_file
-from chaosctl.reports.details.harms import blamed_faults
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.wording.fault_text import fault_clause
 
 MAX_CHAIN = 6
@@ -55,7 +55,7 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
     program at a point. If they all use the same points, the first of these steps stands for them all.
     """
     recording = run.recording
-    if blamed := blamed_faults(run):
+    if blamed := blame_of(run).causes:
         return step_of(recording, blamed[0]) if recording.info.setup.is_stepwise else blamed[:1]
     first_by_points: dict[tuple[str, ...], Sequence[FaultPeriod]] = {}
     for step in recorded_steps(recording):

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
-from chaosctl.analysis.verdict.losses import Miss, are_one_cause, faults_between, first_stale_read, main_losses, step_of
+from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
@@ -172,18 +172,6 @@ def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, BlamedFaults]]:
         name, check = next(iter(failed.items()))
         causes.append((FoundHarm(name, name), cause_of_check(run.recording, check)))
     return causes
-
-
-def blamed_faults(run: StoredRun) -> list[FaultPeriod]:
-    """Return the faults that caused the failed checks.
-
-    If any of several independent faults may have done a harm, none of them is blamed for that harm.
-    """
-    faults: list[FaultPeriod] = []
-    for _harm, cause in distinct_causes(run):
-        if are_one_cause(run.recording, cause.faults):
-            faults += cause.faults
-    return faults
 
 
 def causes_of_metric(recording: Recording, metric: str) -> list[BlamedFaults]:

@@ -136,9 +136,7 @@ class Notes:
         row, excerpt = event.row, self._excerpt
         if row.id in excerpt.scope.evidence.event_ids:
             return StepRank.ESSENTIAL
-        if excerpt.trail and event in excerpt.trail.broken_rules:
-            return StepRank.TURN
-        if excerpt.trail and event in excerpt.decisive and event in excerpt.trail.unlabelled_events:
+        if excerpt.trail and event in [*excerpt.trail.broken_rules, *excerpt.trail.unlabelled_events]:
             return StepRank.CLUE
         if event not in excerpt.actions or row.event not in excerpt.logs.notable_event_names:
             return None

@@ -12,6 +12,7 @@ An answer claims only what was checked. `details/harms.py` defines the harm and 
 downtime. This module only puts them into rows.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 
 from chaosctl.analysis.checks.evidence import count_text
@@ -24,11 +25,12 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_restart
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.experiment.model import SIDES
+from chaosctl.faults.wording import NO_ROLES
+from chaosctl.reports.details.blame import Blame, blame_of
 from chaosctl.reports.details.harms import (
-    BlamedFaults,
     FoundHarm,
     causes_of_metric,
-    distinct_causes,
+    failed_checks,
     found_harms,
     is_about_consistency,
     may_hide_loss,
@@ -48,6 +50,10 @@ CONSISTENCY, FAULT, DOWNTIME = "consistency", "fault", "downtime"
 
 MAX_RULED_OUT = 2
 MAX_FAULTS = 3
+MAX_NAMED_FAULTS = 12
+"""More different faults than this are only counted by their kind."""
+
+NO_PROVEN_CAUSE = "came before; not proven to be the cause"
 
 
 # Harm.
@@ -77,19 +83,25 @@ def harm_rows(run: StoredRun) -> list[SummaryRow]:
 
 
 def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[SummaryRow]:
-    """Return a row for each harm. Harms with the same faults stand together, above those faults."""
+    """Return a row for each harm. Harms with the same causes stand together above them, and other faults follow."""
+    if not harms:
+        return []
+    blame = blame_of(run)
     texts_by_faults: dict[tuple[SummaryRow, ...], list[str]] = {}
     for harm in harms:
-        fault_rows = tuple(_fault_row(run.recording, cause) for cause in harm.causes[:MAX_FAULTS])
+        suspects = [fault for cause in harm.causes for fault in cause.faults]
+        fault_rows = tuple(_fault_rows(run.recording, Blame(tuple(each for each in blame.causes if each in suspects))))
         texts_by_faults.setdefault(fault_rows, []).append(printable(harm.text))
 
     rows = []
-    for fault_rows, texts in texts_by_faults.items():
+    # Harms without a known cause come last, because they would seem to share the cause of a harm below them.
+    for fault_rows, texts in sorted(texts_by_faults.items(), key=lambda item: not item[0]):
         rows += [SummaryRow(CONSISTENCY, text, result=Verdict.FAIL) for text in texts]
         rows += fault_rows
-    if rows:
-        rows[0] = rows[0]._replace(note=_tally(run))
-    return rows
+    rows[0] = rows[0]._replace(note=_tally(run))
+    if blame == Blame():
+        return [*rows, _no_fault_row(run.recording)]
+    return rows + _fault_rows(run.recording, Blame(earlier=blame.earlier))
 
 
 def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
@@ -194,37 +206,45 @@ def _why_not_measured(run: StoredRun) -> str:
 # Faults.
 
 
-def fault_row_without_harm(run: StoredRun) -> SummaryRow:
-    """Return the fault behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
-    if restart := fatal_last_restart(run.recording):
+def fault_rows_without_harm(run: StoredRun) -> list[SummaryRow]:
+    """Return the faults behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
+    recording = run.recording
+    if restart := fatal_last_restart(recording):
         nodes = abbreviate(list(restart.nodes))
-        return SummaryRow(FAULT, printable(f"a {restart.stop} of {nodes} after the final reads"))
-    if causes := distinct_causes(run):
-        _harm, cause = causes[0]
-        return _fault_row(run.recording, cause)
-    return _fault_row(run.recording, BlamedFaults(tuple(_behind_threshold(run))))
-
-
-def _fault_row(recording: Recording, cause: BlamedFaults) -> SummaryRow:
-    """Return the row that describes the blamed faults, with a remark if the blame is uncertain."""
-    faults = cause.faults
-    if not faults:
-        has_faults = bool(Phases.of(recording).faults)
-        return SummaryRow(
-            FAULT, "the run ties this failure to none of its faults" if has_faults else "none was injected"
-        )
-    if len(faults) > MAX_FAULTS:
-        text = abbreviate(list(dict.fromkeys(fault.row.name for fault in faults)))
+        return [SummaryRow(FAULT, printable(f"a {restart.stop} of {nodes} after the final reads"))]
+    if failed_checks(run):
+        blame = blame_of(run)
     else:
-        text = "; ".join(_describe(recording, fault) for fault in faults)
+        faults = tuple(_behind_threshold(run))
+        blame = Blame(causes=faults) if are_one_cause(recording, faults) else Blame(earlier=faults)
+    return _fault_rows(recording, blame) or [_no_fault_row(recording)]
 
-    note = ""
-    missed_write = cause.miss.write if cause.miss else None  # The write that was lost, or that a stale read lacked.
-    if not are_one_cause(recording, faults):  # Several faults are one cause only if a plan injected them together.
-        note = f"any or all of these {len(faults)} faults"
-    elif missed_write is not None and all(fault.end_ns < missed_write.invoked.time for fault in faults):
-        note = "a guess: it had ended before the write"
-    return SummaryRow(FAULT, printable(text), note)
+
+def _no_fault_row(recording: Recording) -> SummaryRow:
+    has_faults = bool(Phases.of(recording).faults)
+    return SummaryRow(FAULT, "the run ties this failure to none of its faults" if has_faults else "none was injected")
+
+
+def _fault_rows(recording: Recording, blame: Blame) -> list[SummaryRow]:
+    rows = []
+    if blame.causes:
+        rows.append(SummaryRow(FAULT, _faults_text(recording, blame.causes)))
+    if blame.earlier:
+        rows.append(SummaryRow(FAULT, _faults_text(recording, blame.earlier), NO_PROVEN_CAUSE))
+    return rows
+
+
+def _faults_text(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
+    """Describe a few faults with their times. Of more, give only the names, or what they do if they have none."""
+    if len(faults) <= MAX_FAULTS:
+        return printable("; ".join(_describe(recording, fault) for fault in faults))
+    counts: Counter[str] = Counter()
+    for fault in faults:
+        row = fault.row
+        counts[row.name if row.name != row.kind else fault_clause(row, recording.info.nodes, NO_ROLES)] += 1
+    if len(counts) > MAX_NAMED_FAULTS:
+        counts = Counter(fault.row.kind for fault in faults)
+    return printable("; ".join(name if count == 1 else f"{name} ({count} times)" for name, count in counts.items()))
 
 
 def _describe(recording: Recording, fault: FaultPeriod) -> str:

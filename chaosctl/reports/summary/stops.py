@@ -20,7 +20,7 @@ from chaosctl.analysis.history.steps import RecordedStep, fatal_last_power_cut, 
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.details.harms import blamed_faults
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
 from chaosctl.support.units import NS_PER_MS, to_ns
@@ -110,7 +110,7 @@ def short_file_sentences(run: StoredRun) -> Iterator[str]:
     if cut := fatal_last_power_cut(recording):
         files = [file for file in events_of(recording, FileCutShort) if file.time >= cut.time]
     else:
-        blamed = blamed_faults(run)
+        blamed = blame_of(run).causes
         files = [
             file for file in events_of(recording, FileCutShort) if last_fault_before(file.time, recording) in blamed
         ]

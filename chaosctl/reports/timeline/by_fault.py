@@ -27,8 +27,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import MAX_FACTS
-from chaosctl.reports.details.harms import blamed_faults, failed_checks
+from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.facts import facts_of, roles_at
 from chaosctl.reports.timeline.steps import (
@@ -177,7 +178,7 @@ def fault_timeline_of(run: StoredRun) -> FaultTimeline | None:
         return None
     groups = _groups(recording)
     before, *sections, after = _sections(run, groups)
-    blamed = {fault.row.occurrence for fault in blamed_faults(run)}
+    blamed = {fault.row.occurrence for fault in blame_of(run).causes}
     not_tried = ineffective_faults(recording)
     entries = []
     for number, (group, section) in enumerate(zip(groups, sections, strict=True), 1):

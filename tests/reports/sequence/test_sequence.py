@@ -175,7 +175,7 @@ def assert_arrows_are_in_the_log_and_fit(run, diagram):
     for arrow in (step for step in steps if isinstance(step, Arrow) and step.topic):
         for sender in arrow.senders:
             assert all((sender, dest, arrow.topic, dest not in arrow.lost) in links for dest in arrow.receivers)
-    assert len(steps) <= ROWS
+    assert len(steps) <= (2 * ROWS if diagram.decisive else ROWS)
     assert [step.time_ns for step in steps] == sorted(step.time_ns for step in steps)
     assert max(map(len, diagram_lines(diagram, UNICODE, width=78))) <= 78
     assert all(line.isascii() for line in diagram_lines(diagram, ASCII, width=40))
