@@ -259,12 +259,15 @@ class Pattern:
     background task or after a restart there is no such handler, so they use this ID instead. Only the part before a
     slash counts: "g/back" belongs to the transaction "g".
     """
-    key_steps: Mapping[type[Message] | type[Event], str] = field(default_factory=dict)
+    key_steps: Mapping[type[Message] | type[Event], str | Mapping[str, str]] = field(default_factory=dict)
     """The few messages and events that the first screen of a run draws, each with about 50 characters that explain it.
 
     A text can include fields of its message or event: `{Accept: "accept ballot {ballot}"}`. For an event, or an answer
     to a client, the report puts the name of the node before the text. A broken variant has no key steps, because its
     bug may make a text untrue.
+
+    If an event means something else in each role that emits it, give a text for each role by its name:
+    `{Stored: {"producer": "fills its outbox", "broker": "queues the message"}}`.
     """
     walkthrough: Walkthrough | None = None
     """The steps of one operation of a built-in pattern. `chaosctl list` shows what a crash at each of them does."""

@@ -98,7 +98,6 @@ class TimelineEvents:
         """The input of the report's `facts_about_nodes`."""
         self._info = info
         self._same_moment_ns = SAME_MOMENT_NS * plan.subject.timeouts.factor
-        self._captions = {**info.vocabulary.event_captions, **info.vocabulary.key_events}
         self._fact_event_names = {
             info.leader_event,
             info.stepped_down_event,
@@ -120,10 +119,11 @@ class TimelineEvents:
         transaction_or_task = work_id(self._info, row.fields)
         # Key events of a single transaction or task would flood the timeline.
         is_always_shown = row.event in self._info.vocabulary.key_events and not transaction_or_task
+        caption = self._info.vocabulary.explanation_of(row) or self._info.vocabulary.event_captions.get(row.event)
         if row.role == RUNNER or (row.event in self._fact_event_names and not transaction_or_task):
             self.fact_events.append(row)
-        elif row.event in self._captions and (is_of_interest or is_always_shown):
-            self._add_key_step(row, words_for(row.event, row.fields, self._captions[row.event]))
+        elif caption and (is_of_interest or is_always_shown):
+            self._add_key_step(row, words_for(row.event, row.fields, caption))
 
     def _follow_entry(self, row: EventRow) -> None:
         """Add a line to the timeline if this event overwrites a log entry with an entry of another term."""

@@ -71,5 +71,6 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
 
 
 def _explanation(info: RunInfo, action: Action) -> str:
-    explanations = info.vocabulary.key_messages if isinstance(action, TracedMessage) else info.vocabulary.key_events
-    return words_for("", action.fields, explanations.get(action.name, ""))
+    if isinstance(action, Emitted):
+        return words_for("", action.fields, info.vocabulary.explanation_of(action.row))
+    return words_for("", action.fields, info.vocabulary.key_messages.get(action.name, ""))

@@ -303,10 +303,13 @@ class PatternSubject(Subject):
 
         # Reports explain the key steps with the pattern's own texts. A broken variant gets none, because its bug may
         # make a text untrue.
-        key_messages, key_events = {}, {}
+        key_messages: dict[str, str] = {}
+        key_events: dict[str, str | dict[str, str]] = {}
         if not self.experiment.system.broken:
             for step, text in pattern.key_steps.items():
-                if issubclass(step, Message):
+                if not isinstance(text, str):
+                    key_events[tag_of(step)] = dict(text)
+                elif issubclass(step, Message):
                     key_messages[tag_of(step)] = text
                 else:
                     key_events[tag_of(step)] = text

@@ -119,7 +119,10 @@ OUTBOX = Pattern(
     work_fields=("gid", "message"),
     walkthrough=WALKTHROUGH,
     key_steps={
-        MessageStored: "writes a message into its message table",
+        MessageStored: {
+            "resource-manager": "writes a message into its message table",
+            "broker": "saves the message in its queue",
+        },
         BranchCommitted: "commits its local transaction",
         Deliver: "send the message from the table",
         Publish: "publish the message from the table",
