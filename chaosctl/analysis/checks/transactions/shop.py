@@ -24,7 +24,7 @@ answer to `browse` names an item and the units `left` in each stock. With an exp
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import NamedTuple
 
@@ -36,7 +36,7 @@ from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_ev
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.event_types.transactions import Settled
+from chaosctl.analysis.history.event_types.transactions import Charged, Settled, Sold
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
@@ -119,7 +119,9 @@ class SoldOnce:
     def judge(self, recording: Recording) -> CheckResult:
         sales = _final_sales(recording)
         charges = _final_charges(recording)
-        if violation := _find_repeated_order(sales, "sold") or _find_repeated_order(charges, "charged"):
+        if violation := _find_repeated_order(sales, events_of(recording, Sold), "sold"):
+            return violation
+        if violation := _find_repeated_order(charges, events_of(recording, Charged), "charged"):
             return violation
         if not sales:
             return too_few_operations(recording, "No item was sold.")
@@ -146,7 +148,7 @@ class NeverOversold:
         for item, count in sold_counts.items():
             if count > units:
                 why = f"{count} units of item {item} were sold, but only {units} existed."
-                finding = violated(why, *_sales_evidence(sales, item), oversold=count - units)
+                finding = violated(why, *_sales_evidence(recording, sales, item), oversold=count - units)
                 oversold = {each: sold for each, sold in sold_counts.items() if sold > units}
                 rows = [ComparedValue(f"item {each}", f"at most {units}", sold) for each, sold in oversold.items()]
                 damage = Damage(sum(sold - units for sold in oversold.values()), "unit", "sold beyond the stock")
@@ -198,7 +200,9 @@ def _final_charges(recording: Recording) -> list[_OrderRecord]:
     ]
 
 
-def _find_repeated_order(records: list[_OrderRecord], verb: str) -> CheckResult | None:
+def _find_repeated_order(
+    records: list[_OrderRecord], events: Sequence[Sold | Charged], verb: str
+) -> CheckResult | None:
     """Report the order with the most sales or charges, if it has more than one."""
     if not records:
         return None
@@ -207,7 +211,10 @@ def _find_repeated_order(records: list[_OrderRecord], verb: str) -> CheckResult 
     if times == 1:
         return None
     reads = [record.read for record in records if record.order == number]
-    evidence = [operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads]
+    # A final read only finds the damage. If the nodes have reported each time, those events also tell what caused it.
+    evidence = [event_evidence(event, f"{verb} order {number}") for event in events if event.order == number]
+    if len(evidence) < times:
+        evidence = [operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads]
     finding = violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
     effect = f"{verb} twice" if times == 2 else f"{verb} more than once"
     damage = Damage(sum(count > 1 for count in counts.values()), "order", effect, out_of=len(counts))
@@ -215,7 +222,12 @@ def _find_repeated_order(records: list[_OrderRecord], verb: str) -> CheckResult 
     return finding.about("order", number).with_damage(damage).with_comparison(f"Times {verb}", row)
 
 
-def _sales_evidence(sales: list[_OrderRecord], item: int | None) -> Iterator[Evidence]:
+def _sales_evidence(recording: Recording, sales: list[_OrderRecord], item: int | None) -> Iterator[Evidence]:
+    """Cite the first and the last sale of an item at each stock, and then the totals in the final reads."""
+    for node in recording.info.nodes:
+        if events := [event for event in events_of(recording, Sold) if (event.node, event.item) == (node, item)]:
+            yield event_evidence(events[0], f"began to sell item {item}, with {events[0].left + 1} in stock")
+            yield event_evidence(events[-1], f"sold it for the last time, leaving {events[-1].left}")
     reads = {sale.read.node: sale.read for sale in sales}
     for node, count in Counter(sale.read.node for sale in sales if sale.item == item).items():
         yield operation_evidence(reads[node], f"{node} sold {count} of item {item}")

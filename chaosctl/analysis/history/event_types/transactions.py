@@ -206,6 +206,16 @@ class Stocked(StockEvent):
 class Sold(StockEvent):
     """The stock sold one unit."""
 
+    order: int | None = None
+
+
+class Charged(RecordedEvent):
+    """An order was paid."""
+
+    marker = "order"
+
+    order: int
+
 
 class Settled(RecordedEvent):
     """A storefront closed an order with the status "filled" or "refused"."""
