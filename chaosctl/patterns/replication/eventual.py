@@ -112,7 +112,7 @@ class Store(Message):
     key: str
     state: State
 
-    caption = "store {key}"
+    caption = "store {key}, timestamp {state.stamp}"
 
 
 class StoreOk(Message):
