@@ -54,13 +54,13 @@ def _find_blame(run: StoredRun) -> Blame:
     causes: list[FaultPeriod] = []
     before: list[FaultPeriod] = []
     for harm, suspects in distinct_causes(run):
-        before += suspects.faults
-        if _are_cause(recording, suspects.faults, _finding_behind(suspects, checks[harm.check])):
+        finding = _finding_behind(suspects, checks[harm.check])
+        if _are_cause(recording, suspects.faults, finding):
             causes += suspects.faults
-    # A stepwise run has seen the system recover from each earlier step. In other runs, any earlier fault may matter.
-    if not recording.info.setup.is_stepwise:
-        for check in checks.values():
-            before += faults_between(recording, 0, scope_of_failure(recording, check).evidence.seen_ns)
+        before += suspects.faults
+        # A stepwise run has seen the system recover from each earlier step. Otherwise, any earlier fault may matter.
+        if suspects.faults and not recording.info.setup.is_stepwise:
+            before += faults_between(recording, 0, scope_of_failure(recording, finding).evidence.seen_ns)
     return Blame(_in_order(causes), _in_order(fault for fault in before if fault not in causes))
 
 
@@ -102,7 +102,9 @@ def _has_met_requests(recording: Recording, fault: FaultPeriod, finding: CheckRe
     times_ns += [piece.time_ns for piece in finding.evidence if piece.time_ns is not None]
     if finding.overdue:
         times_ns.append(finding.overdue.since_ns)
-    return any(time_ns <= fault.end_ns for time_ns in times_ns)
+    if not times_ns:
+        return any(fault.row.occurrence in piece.faults for piece in finding.evidence)
+    return min(times_ns) <= fault.end_ns
 
 
 class _TracedFinding:

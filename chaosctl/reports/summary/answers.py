@@ -53,7 +53,7 @@ MAX_FAULTS = 3
 MAX_NAMED_FAULTS = 12
 """More different faults than this are only counted by their kind."""
 
-NO_PROVEN_CAUSE = "came before; not proven to be the cause"
+NO_PROVEN_CAUSE = "came before; cause not proven"
 
 
 # Harm.
