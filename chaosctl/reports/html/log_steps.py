@@ -20,7 +20,6 @@ from chaosctl.reports.sequence.excerpt.scope import ExcerptScope
 from chaosctl.reports.sequence.notes import Notes
 from chaosctl.reports.sequence.steps import Arrow, Note, NoteKind, Step
 from chaosctl.reports.sequence.threads import (
-    MIN_LATE_NS,
     Delivered,
     Emitted,
     Entry,
@@ -83,10 +82,9 @@ class _Steps:
                 yield self._of_invocation(call) if entry.type == "invoke" else self._of_completion(entry, call)
             case TracedMessage() if self._is_drawn(entry):
                 yield self._of_message(entry)
-            case Delivered(time_ns=time_ns, message=message) if self._is_drawn(message):
+            case Delivered(time_ns=time_ns, message=message, is_duplicate=is_duplicate) if self._is_drawn(message):
                 # The message got its arrow when it was sent. Only a surprising arrival gets a second one.
-                is_duplicate = time_ns != message.delivered_ns
-                if is_duplicate or (message.faults and time_ns - message.row.time > MIN_LATE_NS):
+                if is_duplicate or message.is_late:
                     remark = "duplicate" if is_duplicate else "arrives only now"
                     yield replace(self._of_message(message), time_ns=time_ns, remark=remark, is_marked=True)
             case FaultRow():

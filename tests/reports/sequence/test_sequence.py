@@ -17,7 +17,7 @@ from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from tests.conftest import quick_first
 from tests.patterns.expectations import CAUSES
 from tests.reports.run_files import BUILT_IN, Files
-from tests.reports.sequence.rows import rows_as_text
+from tests.reports.sequence.rows import assert_has_rows, rows_as_text
 
 FIGURES = {
     "two-phase-commit/log-after-send": [
@@ -152,10 +152,7 @@ FIGURES = {
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", FIGURES)
 def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
-    lines = rows_as_text(simulated(name))
-    remaining = iter(lines)
-    for expected in FIGURES[name]:
-        assert any(re.match(expected, line) for line in remaining), f"{expected} is not in {lines}"
+    assert_has_rows(rows_as_text(simulated(name)), FIGURES[name])
 
 
 @pytest.mark.thorough
