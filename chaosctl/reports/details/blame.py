@@ -20,12 +20,13 @@ from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import first_request
+from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import are_one_cause, faults_between
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.partition import Partition
 from chaosctl.reports.details.harms import BlamedFaults, distinct_causes, failed_checks
 from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check
-from chaosctl.reports.sequence.excerpt.followed import writes_behind_final_reads
+from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.threads import Delivered, TracedMessage
 from chaosctl.support.errors import BadInput
@@ -80,9 +81,11 @@ def _finding_behind(suspects: BlamedFaults, check: CheckResult) -> CheckResult:
 def _are_cause(recording: Recording, suspects: Sequence[FaultPeriod], finding: CheckResult) -> bool:
     if not suspects or not are_one_cause(recording, suspects):
         return False
-    # In these cases, the run has seen the system work just before the fault, and fail after it.
-    has_stopped = finding.has_exits or any(piece.faults for piece in finding.evidence if finding.rank is Rank.PROGRESS)
-    if recording.info.setup.is_stepwise or has_stopped:
+    if recording.info.setup.is_stepwise or finding.has_exits:
+        return True  # The run has seen the system work just before the fault, and fail after it.
+    # A check may cite the fault itself. But for the data of a real program, `with_blamed_fault` adds one by its time.
+    is_cited_by_time = recording.info.has_real_programs and finding.rank is not Rank.PROGRESS
+    if blamed_fault(finding, recording) in suspects and not is_cited_by_time:
         return True
     try:
         if recording.info.has_real_programs:
@@ -97,13 +100,13 @@ def _has_met_requests(recording: Recording, fault: FaultPeriod, finding: CheckRe
     if (flow := first_request(recording, finding)) and fault in flow.faults:
         return True
     scope = scope_of_failure(recording, finding)
-    calls = scope.evidence.calls | writes_behind_final_reads(recording, scope)
+    calls = scope.evidence.calls | calls_behind_reads(recording, scope)
     times_ns = [call.invoked.time for call in calls.values()]
     times_ns += [piece.time_ns for piece in finding.evidence if piece.time_ns is not None]
     if finding.overdue:
         times_ns.append(finding.overdue.since_ns)
     if not times_ns:
-        return any(fault.row.occurrence in piece.faults for piece in finding.evidence)
+        return blamed_fault(finding, recording) == fault
     return min(times_ns) <= fault.end_ns
 
 

@@ -10,11 +10,11 @@ from chaosctl.reports.sequence.excerpt.examples import ExampleCalls, early_calls
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.followed import (
     FollowedCalls,
+    calls_behind_reads,
     calls_named_by_evidence,
     calls_of_script,
     required_threads,
     victim_of,
-    writes_behind_final_reads,
 )
 from chaosctl.reports.sequence.excerpt.logs import read_logs
 from chaosctl.reports.sequence.excerpt.scope import (
@@ -56,7 +56,7 @@ def excerpt_of_first_fault(recording: Recording) -> Excerpt:
 def excerpt_of_check(recording: Recording, failed: CheckResult, others: Iterable[CheckResult] = ()) -> Excerpt:
     """Return the excerpt that explains a failed check. `others` are the other checks that have failed."""
     scope = with_earlier_faults(recording, scope_of_failure(recording, failed))
-    writes = writes_behind_final_reads(recording, scope)
+    writes = calls_behind_reads(recording, scope)
     broken_rules = _cited_ids(check for check in others if check.rank is Rank.PROTOCOL)
     evidence = replace(scope.evidence, calls=writes | scope.evidence.calls, ids_of_broken_rules=broken_rules)
     scope = replace(scope, evidence=evidence)

@@ -9,7 +9,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
-from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, calls_by_index
+from chaosctl.reports.sequence.excerpt.scope import MAX_INVOLVED, ExcerptScope, calls_by_index
 from chaosctl.reports.sequence.threads import Emitted, thread_of_command, threads_of
 
 MAX_RIVALS = 2
@@ -69,28 +69,36 @@ def calls_named_by_evidence(recording: Recording, logs: ExcerptLogs) -> dict[int
     return calls_by_index(call for call in calls_of(recording) if call.invoked.index in threads)
 
 
-def writes_behind_final_reads(recording: Recording, scope: ExcerptScope) -> dict[int, Call]:
-    """Return the requests that may have done the damage, if the evidence has only final reads, which merely find it.
+def calls_behind_reads(recording: Recording, scope: ExcerptScope) -> dict[int, Call]:
+    """Return the requests that may have done the damage, if the evidence has only reads, which merely find it.
 
-    These are the writes whose values the reads have returned or missed. If the history does not tell, we take a request
-    whose outcome a fault has left open, or else the last request that the final reads must reflect.
+    These are the writes whose values the reads have returned or missed. If the history does not tell, as for a sum, we
+    take the read before them, and the last other requests.
     """
-    evidence = scope.evidence
-    if evidence.event_ids or not evidence.calls or not all(call.invoked.final for call in evidence.calls.values()):
+    cited = scope.evidence.calls
+    if scope.evidence.event_ids or not cited:
         return {}
     visibility = visibility_of(recording)
+    read_only = {read.invocation_index for read in visibility.reads}
+    read_only -= {write.invocation_index for write in visibility.writes}
+    if not all(call.invoked.final or index in read_only for index, call in cited.items()):
+        return {}
+
     found: list[Call] = []
     for read in visibility.reads:
-        if read.invocation_index in evidence.calls and not visibility.is_guess:
+        if read.invocation_index in cited and not visibility.is_guess:
             returned = [each for each in visibility.writes if each.key == read.key and [each.value] == read.values]
             found += [write.call for write in [*returned[-1:], *read.missed[:1]]]
-    if found:
-        return calls_by_index(found)
+    return calls_by_index(found or _calls_leading_to(recording, cited[min(cited)]))
 
-    kinds_of_reads = {call.invoked.f for call in evidence.calls.values()}
-    requests = [call for call in workload_calls(recording) if call.invoked.f not in kinds_of_reads]
-    indeterminate = [call for call in requests if call.outcome not in ("ok", "fail")]
-    return calls_by_index(indeterminate[:1] or requests[-1:])
+
+def _calls_leading_to(recording: Recording, read: Call) -> list[Call]:
+    """Return the last equal read before this one, and the last other requests that may have taken effect."""
+    earlier = [call for call in workload_calls(recording) if call.invoked.index < read.invoked.index]
+    equal = [call for call in earlier if (call.invoked.f, call.invoked.value) == (read.invoked.f, read.invoked.value)]
+    previous = [call for call in equal if call.outcome == "ok"][-1:]
+    others = [call for call in earlier if call.invoked.f != read.invoked.f and call.outcome != "fail"]
+    return [*previous, *others[-MAX_INVOLVED:]]
 
 
 def victim_of(recording: Recording, scope: ExcerptScope, logs: ExcerptLogs) -> int | None:
