@@ -22,8 +22,8 @@ from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.harms import distinct_causes, failed_checks
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
@@ -102,7 +102,7 @@ def _explain_harms(run: StoredRun) -> list[Explanation]:
                 printable(f'{write.node} acknowledged "{request_words(write)}" at {time_text(write.ended_ns)}'),
             ),
             ("", printable(f"{read.node} answered a read without it at {time_text(read.ended_ns)}")),
-            ("fault", _list_faults(cause.faults, run.recording)),
+            ("fault", _list_faults(cause.faults, run)),
         ]
         command = _transcript_command(run, write.invoked.time, read.ended_ns)
         why = printable(f"In all, {harm.text}. This is the first case after the fault below.")
@@ -121,7 +121,7 @@ def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
         rows.append(("expected", _expectation_text(name, check)))
     for number, text in enumerate(fact_texts(check.evidence)):
         rows.append(("evidence" if number == 0 else "", text))
-    rows.append(("fault", _faults_text(run.recording, _as_in_diagram(run, name, check), flow)))
+    rows.append(("fault", _faults_text(run, _as_in_diagram(run, name, check), flow)))
     filled_rows = [(label, text) for label, text in rows if text]
 
     command = ""
@@ -158,18 +158,21 @@ def _as_in_diagram(run: StoredRun, name: str, check: CheckResult) -> CheckResult
     return drawn_check if drawn_name == name else check
 
 
-def _faults_text(recording: Recording, check: CheckResult, flow: RequestFlow | None) -> str:
-    """List the faults to blame, or return "" if nothing ties the evidence to a fault or a time."""
+def _faults_text(run: StoredRun, check: CheckResult, flow: RequestFlow | None) -> str:
+    """List the faults around the evidence, or return "" if nothing ties the evidence to a fault or a time."""
+    recording = run.recording
     if not recording.faults or not any(fact.time_ns or fact.faults for fact in check.evidence):
         return ""
     if flow and not check.evidence[0].faults:
         # The check cites a request but names no fault, so blame the faults that the request met on its path.
-        return _list_faults(flow.faults, recording)
-    return _list_faults(scope_of_failure(recording, check).faults, recording)
+        return _list_faults(flow.faults, run)
+    return _list_faults(scope_of_failure(recording, check).faults, run)
 
 
-def _list_faults(faults: Sequence[FaultPeriod], recording: Recording) -> str:
-    return list_active_faults(faults, recording.info.nodes, end_of_run_ns(recording))
+def _list_faults(faults: Sequence[FaultPeriod], run: StoredRun) -> str:
+    text = list_active_faults(faults, run.recording.info.nodes, end_of_run_ns(run.recording))
+    is_unproven = any(fault in blame_of(run).earlier for fault in faults)
+    return f"{text} (cause not proven)" if is_unproven else text
 
 
 def _expectation_text(name: str, check: CheckResult) -> str:
