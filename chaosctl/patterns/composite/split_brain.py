@@ -117,7 +117,7 @@ class Have(Message):
     entries_term: int
     entries: list[Entry]
 
-    caption = "have entries of term {entries_term}, {entries}"
+    caption = "have entries: {entries.count}, term {entries_term}"
 
 
 class Append(Message):

@@ -101,7 +101,7 @@ class PromiseLog(Message):
     accepted: list[tuple[int, Ballot, Command]]
     snapshot_slot: int = msgspec.field(name="cut", default=0)
 
-    caption = "promise log, ballot {ballot}, has accepted {accepted}"
+    caption = "promise log, ballot {ballot}, accepted slots: {accepted.count}"
 
 
 class AcceptSlot(Message):

@@ -36,7 +36,7 @@ MAX_TRIGGER_NS = 5 * NS_PER_MS
 UNINFORMATIVE_FIELDS = frozenset({"type", "src", "msg_id", "in_reply_to", "client", "client_msg_id", "gid"})
 
 _PLACEHOLDER = re.compile(r"\{(?P<field>\w+)(?:\.(?P<key>\w+))?\}")
-"""Matches "{term}" and "{held.task}" in a caption."""
+"""Matches "{term}" and "{held.task}" in a caption. For a list, "{entries.count}" is its length."""
 
 
 def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
@@ -56,7 +56,10 @@ def words_for(name: str, fields: Mapping[str, Any], caption: str | None) -> str:
 
     def fill(placeholder: re.Match[str]) -> str:
         value = fields.get(placeholder["field"])
-        if key := placeholder["key"]:
+        key = placeholder["key"]
+        if key == "count" and isinstance(value, list):
+            value = len(value)
+        elif key:
             value = value.get(key) if isinstance(value, dict) else None
         return _value_text(value)
 
