@@ -14,8 +14,9 @@ from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, plan_of, text_of
+from tests.reports.run_files import SERVERS
 
-FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS}
+FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS if not SERVERS.get(name)}
 FAILURES = [name for name, file in FILES.items() if file.get("faults") and file.get("expect", {}).get("violates")]
 
 

@@ -24,11 +24,11 @@ from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import are_one_cause, faults_between
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.partition import Partition
-from chaosctl.reports.details.harms import BlamedFaults, distinct_causes, failed_checks
+from chaosctl.reports.details.harms import BlamedFaults, cause_of_check, distinct_causes, failed_checks
 from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check
 from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
-from chaosctl.reports.sequence.threads import Delivered, TracedMessage
+from chaosctl.reports.sequence.threads import TracedMessage
 from chaosctl.support.errors import BadInput
 
 
@@ -55,7 +55,7 @@ def _find_blame(run: StoredRun) -> Blame:
     causes: list[FaultPeriod] = []
     before: list[FaultPeriod] = []
     for harm, suspects in distinct_causes(run):
-        finding = _finding_behind(suspects, checks[harm.check])
+        finding = _finding_behind(run, suspects, checks[harm.check])
         if _are_cause(recording, suspects.faults, finding):
             causes += suspects.faults
         before += suspects.faults
@@ -70,12 +70,17 @@ def _in_order(faults: Iterable[FaultPeriod]) -> tuple[FaultPeriod, ...]:
     return tuple(sorted(by_occurrence.values(), key=lambda fault: (fault.start_ns, fault.row.occurrence)))
 
 
-def _finding_behind(suspects: BlamedFaults, check: CheckResult) -> CheckResult:
-    """Return the finding whose evidence has led to these suspects. For a missed write, the check may cite another."""
-    if suspects.miss is None:
-        return check
-    operations = suspects.miss.write.invoked.index, suspects.miss.read.invoked.index
-    return CheckResult(Verdict.FAIL, evidence=[Evidence("", operations=operations)])
+def _finding_behind(run: StoredRun, suspects: BlamedFaults, check: CheckResult) -> CheckResult:
+    """Return the finding whose evidence best tells how these suspects may have made a check fail."""
+    if suspects.miss:  # The check may cite another write, which another fault has lost.
+        operations = suspects.miss.write.invoked.index, suspects.miss.read.invoked.index
+        return CheckResult(Verdict.FAIL, evidence=[Evidence("", operations=operations)])
+    # A wrong total has no recorded causes, but a failed check with the same suspects may cite the commit behind it.
+    for finding in failed_checks(run).values():
+        cites_steps = any(piece.events for piece in finding.evidence)
+        if cites_steps and cause_of_check(run.recording, finding).faults == suspects.faults:
+            return finding
+    return check
 
 
 def _are_cause(recording: Recording, suspects: Sequence[FaultPeriod], finding: CheckResult) -> bool:
@@ -118,12 +123,11 @@ class _TracedFinding:
         assert excerpt.trail is not None, "the excerpt of a check has a trail"
         self._recording = recording
         self._trail = excerpt.trail
-        self._logs = excerpt.logs
         self._evidence = excerpt.scope.evidence
         self._actions = list(dict.fromkeys([*self._trail.work, *self._trail.causes]))
         self._messages = [action for action in self._actions if isinstance(action, TracedMessage)]
         # A message that was sent later could not have arrived before the damage, so its fate does not matter.
-        between_nodes = [each for each in self._logs.messages if each.sender != each.receiver]
+        between_nodes = [each for each in excerpt.logs.messages if each.sender != each.receiver]
         latencies_ns = (each.delivered_ns - each.row.time for each in between_nodes if each.delivered_ns is not None)
         self._last_departure_ns = self._evidence.seen_ns - min(latencies_ns, default=0)
 
@@ -136,7 +140,7 @@ class _TracedFinding:
         if self._was_made_up_for(suspect):
             return False
         faults = faults_between(self._recording, 0, self._evidence.seen_ns)
-        if hitting := [fault for fault in faults if self._has_hit_work(fault)]:
+        if hitting := [fault for fault in faults if self._has_hit_message(fault) or self._has_hit_workers(fault)]:
             return hitting == [suspect]
         return [fault for fault in faults if self._has_disturbed_nodes(fault)] == [suspect]
 
@@ -150,15 +154,17 @@ class _TracedFinding:
             last_attempts[each.sender, each.receiver, each.name].lost_because for each in lost
         )
 
-    def _has_hit_work(self, fault: FaultPeriod) -> bool:
-        """Return whether a fault changed the fate of one of the messages, or stopped or separated the nodes at work."""
-        duplicated = {each.message for each in self._logs.entries if isinstance(each, Delivered) and each.is_duplicate}
+    def _has_hit_message(self, fault: FaultPeriod) -> bool:
+        """Return whether a fault has dropped, delayed or duplicated one of the messages behind the finding."""
         for message in self._messages:
-            is_disturbed = message.lost_because or message.is_late or message in duplicated
+            is_disturbed = message.lost_because or message.is_late or message.is_duplicated
             is_in_time = message.row.time <= self._last_departure_ns
             if is_disturbed and is_in_time and fault.row.occurrence in message.faults:
                 return True
+        return False
 
+    def _has_hit_workers(self, fault: FaultPeriod) -> bool:
+        """Return whether a fault stopped or separated nodes in the middle of the work behind the finding."""
         times_ns = [action.row.time for action in self._actions if action.node in fault.row.targets]
         if fault.row.is_crash_start:
             return any(time_ns <= fault.start_ns for time_ns in times_ns)

@@ -1,6 +1,5 @@
 """However few rows the diagram of a failure gets, it shows the step of the bug with the message that caused it."""
 
-
 import pytest
 
 from chaosctl.reports.sequence import tracing
@@ -15,16 +14,16 @@ BUGS = {
     "raft-election/vote-counter": ["n2>n1 vote yes", r"n2>n1 vote yes.*\(duplicate", "n1 leads|n1 .*leader"],
     "eventual/volatile-hints": ["client>n1 write", "n1 to itself: hint for n3", "n1 crash", "n3>client ok: no value"],
     "paxos/own-value": [r"\S+>n3 promise 1.n3, has accepted 1", r"n3>\S+ accept 1.n3, value 2"],
-    "orders/sells-again": [r"n.>n. reserve", "n. sells one", r"n.>n. reserve.*\(duplicate", "n. sells one"],
+    "orders/sells-again": [r"n.>n. reserve", r"n.>n. reserve.*\(duplicate", "n. sells one", "n. sells one"],
     "orders/whole-stock": ["n. sells one, 0 left", "n. sells one, 0 left"],
     "raft-election/no-fence": LATE_WRITE,
     "raft-election/half-quorum": [r"n.,n.>n2 vote yes.*\(not waited for"],
     "ring/no-fence": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n2>n1 gossip"],
-    "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"n2>n1\S* heartbeat"],
+    "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
     "leader-workers/no-epoch": ["n3 obeyed, epoch 2", r"n1>n3 assign, epoch 1 \(arrives only now", "n3 runs"],
     "message-transaction/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 end, commit", "n3 commits"],
-    "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise log.*has accepted", r"n1>\S+ accept slot 2"],
+    "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise log.*slots: 3", r"n1>\S+ accept slot 2"],
     "outbox/mark-first": ["n1 message done", "n1 crash"],
     "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives only now", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],

@@ -14,19 +14,16 @@ from the actions that may have set that state, such as an election, a late messa
 """
 
 from collections import deque
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import cached_property
-from typing import TypeVar
 
 from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.reports.sequence.excerpt.logs import MAX_DISTANCE, ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import MARGIN_NS, ExcerptScope
-from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, TracedMessage, threads_of
+from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Thread, TracedMessage, threads_of
 
 MAX_ELECTIONS = 3
 MAX_RECOVERY_STEPS = 6
-
-AnyAction = TypeVar("AnyAction", bound=Action)
 
 
 class Trail:
@@ -49,9 +46,12 @@ class Trail:
     @cached_property
     def causes(self) -> dict[Action, int]:
         """The evidence and its recorded causes, each with its distance."""
-        messages = (action for action in self.work if isinstance(action, TracedMessage))
-        responses = [each for each in messages if each.thread in self._calls and each.receiver not in self._info.nodes]
-        return self._follow_back([*self._logs.cited_actions, *responses], 0)
+        responses = [each for each in self._messages if each.receiver not in self._info.nodes]
+        responses = [response for response in responses if response.thread in self._calls]
+        cited = [*self._logs.cited_actions, *responses]
+        if not cited:  # The check gives only a time.
+            cited += [event for event in self._logs.notable_events if event.row.time == self._evidence.last_ns]
+        return self._follow_back(cited, 0)
 
     @cached_property
     def nodes(self) -> set[str]:
@@ -85,7 +85,8 @@ class Trail:
         """The actions of this incident that break a rule of the protocol. Such an action is often the bug itself."""
         cited = []
         for action in dict.fromkeys([*self.work, *self.causes]):
-            if action.row.id in self._evidence.ids_of_broken_rules:
+            is_consequence = any(cause in self._logs.cited_actions for cause in action.causes)
+            if action.row.id in self._evidence.ids_of_broken_rules and not is_consequence:
                 cited.append(action)
         return cited
 
@@ -122,20 +123,24 @@ class Trail:
 
     def _other_starts(self) -> Iterator[tuple[Iterable[Action], int]]:
         """Yield the actions that may matter although they are no recorded cause, and the distance that they get."""
-        messages = [action for action in self.work if isinstance(action, TracedMessage)]
-        lost = [message for message in messages if message.lost_because]
-        drawable = {*self._logs.notable_events, *self.unlabelled_events}
-        events = [action for action in self.work if action in drawable]
-
         yield self.broken_rules, 0
         yield self.not_awaited, 0
-        yield [message for message in messages if message.sender not in self._info.nodes], 1
+        yield [message for message in self._messages if message.sender not in self._info.nodes], 1
         yield [action for action in self._logs.fault_targets if action.thread in self._threads], 1
         yield self._failovers(), 1
         yield self._last_late_message(), 1
-        yield _first_of_each(events, lambda event: (event.thread, event.node, event.name)), 2
-        yield _first_of_each(lost, lambda message: (message.thread, message.name)), 2
+        yield self._progress_of_work(), 2
         yield self._recovery(), 2
+
+    def _progress_of_work(self) -> Iterable[Action]:
+        """Return how far the operations got: the first event and the first lost message of each kind at each node."""
+        drawable = {*self._logs.notable_events, *self.unlabelled_events}
+        first: dict[tuple[Thread, str, str], Action] = {}
+        for action in self.work:
+            is_lost = isinstance(action, TracedMessage) and action.lost_because
+            if is_lost or action in drawable:
+                first.setdefault((action.thread, action.node, action.name), action)
+        return first.values()
 
     def _failovers(self) -> list[Action]:
         """Return the last changes of the leader between the first fault and the cited steps."""
@@ -167,15 +172,8 @@ class Trail:
         """
         if any(action.thread is not None for action in self._logs.cited_actions):
             return []  # The recovery of one operation is part of its `work`.
-        ended = [fault for fault in self._scope.faults if fault.end_ns < self._evidence.seen_ns]
-        if self._evidence.is_overdue and ended:
-            since_ns = dict.fromkeys(self.cited_nodes, max(fault.end_ns for fault in ended))
-        else:
-            since_ns = {}
-            for crash in (fault for fault in ended if fault.row.is_crash_start):
-                since_ns |= dict.fromkeys(self.cited_nodes.intersection(crash.row.targets), crash.end_ns)
-
-        first_steps: dict[tuple[str, str], Action] = {}
+        since_ns = self._recovery_starts_ns()
+        first_steps: dict[tuple[str, str, bool], Action] = {}
         for action in self._past:
             if isinstance(action, TracedMessage):
                 node = action.receiver
@@ -185,8 +183,23 @@ class Trail:
                 is_news = action.row.event in self._logs.notable_event_names
             is_soon = node in since_ns and 0 <= action.row.time - since_ns[node] <= MARGIN_NS
             if is_news and is_soon and action.thread is None:
-                first_steps.setdefault((node, action.name), action)
+                first_steps.setdefault((node, action.name, action.node in self.cited_nodes), action)
         return list(first_steps.values())[:MAX_RECOVERY_STEPS]
+
+    def _recovery_starts_ns(self) -> dict[str, int]:
+        """Return when each node that had to recover could begin to do so."""
+        ended = [fault for fault in self._scope.faults if fault.end_ns < self._evidence.seen_ns]
+        starts_ns: dict[str, int] = {}
+        for fault in sorted(ended, key=lambda fault: fault.end_ns):
+            for node in self.cited_nodes:
+                has_restarted = fault.row.is_crash_start and node in fault.row.targets
+                if has_restarted or self._evidence.is_overdue:
+                    starts_ns[node] = fault.end_ns
+        return starts_ns
+
+    @cached_property
+    def _messages(self) -> list[TracedMessage]:
+        return [action for action in self.work if isinstance(action, TracedMessage)]
 
     @cached_property
     def _past(self) -> list[Action]:
@@ -210,10 +223,3 @@ class Trail:
 
     def _is_between_nodes(self, action: Action) -> bool:
         return isinstance(action, TracedMessage) and action.receiver in set(self._info.nodes) - {action.sender}
-
-
-def _first_of_each(actions: Iterable[AnyAction], kind_of: Callable[[AnyAction], Hashable]) -> list[AnyAction]:
-    first: dict[Hashable, AnyAction] = {}
-    for action in actions:
-        first.setdefault(kind_of(action), action)
-    return list(first.values())
