@@ -79,7 +79,7 @@ def calculated_numbers() -> dict[str, str]:
     queue = f"{1000 / (5 + 5)}/s, {md1_latency_ms(0.8, 0.95)} ms, {md1_latency_ms(0.9, 0.95)} ms"
     return {
         "What each standby saves, and what it costs": standby,
-        "Latency rises long before a server is full": queue,
+        "Latency rises long before a server is saturated": queue,
         "The highest rate that meets a latency goal": f"{md1_highest_rate(p95_ms=50)}/s",
     }
 
@@ -165,7 +165,7 @@ def test_the_timeout_is_most_of_every_election():
     rows = read_table("takeover/{")
     timeout_s = 0.2
     heartbeat_s = 0.02
-    takeovers_s = rows["time until the next leader"]
+    takeovers_s = rows["failover time"]
     assert min(takeovers_s) >= timeout_s - heartbeat_s
     assert max(takeovers_s) < 0.3
 
@@ -184,13 +184,13 @@ def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
     automatic_s = 0.25
     cold_start_s = 0.2 + 60 * 0.0001
     expected_s = [restart_s, manual_s, automatic_s, manual_s + cold_start_s, automatic_s + cold_start_s]
-    assert rows["time until the next leader"] == pytest.approx(expected_s, abs=0.06)
+    assert rows["failover time"] == pytest.approx(expected_s, abs=0.06)
     assert rows["downtime"] == pytest.approx(expected_s, abs=0.09)
 
     without_standby, *_ = rows["availability during the fault"]
     assert without_standby == 0
 
-    for cost in ("disk syncs per operation", "latency before, median"):
+    for cost in ("fsyncs per operation", "latency before, median"):
         _, hot_manual, hot_automatic, cold_manual, cold_automatic = rows[cost]
         assert min(hot_manual, hot_automatic) > max(cold_manual, cold_automatic)
 
@@ -226,7 +226,7 @@ def test_message_patterns_need_one_node_and_the_others_two():
     assert 35 < two_phase_commit < min(tcc, saga, message_transaction, outbox)
 
 
-@pytest.mark.parametrize("cost", ["latency before, median", "disk syncs per transfer"])
+@pytest.mark.parametrize("cost", ["latency before, median", "fsyncs per transfer"])
 def test_an_outbox_costs_least(cost):
     *others, outbox = read_table("transfers/participant-crash")[cost]
     assert outbox < min(others)
@@ -239,7 +239,7 @@ def test_two_phase_commit_needs_one_round_more_than_tcc():
     assert two_phase_commit / tcc == pytest.approx(3 / 2, rel=0.05)
     two_phase_commit_ms, *others_ms = rows["latency before, median"]
     assert two_phase_commit_ms > max(others_ms)
-    two_phase_commit_syncs, tcc_syncs, *_ = rows["disk syncs per transfer"]
+    two_phase_commit_syncs, tcc_syncs, *_ = rows["fsyncs per transfer"]
     assert tcc_syncs > two_phase_commit_syncs
 
 
@@ -303,7 +303,7 @@ def test_latency_is_the_way_to_the_leader_plus_its_way_to_a_majority(row, to_lea
 
 def test_only_a_placement_without_a_majority_in_one_region_survives_its_loss():
     table = read_table("regions/{")
-    *dependent_s, spread_s = table["time until the next leader, after the US region fails"]
+    *dependent_s, spread_s = table["failover time, after the US region fails"]
     assert min(dependent_s) > 10
     # The last heartbeat left up to 0.1 s before the crash. Pre-vote and vote each take a round trip of 0.22 s.
     assert 1 - 0.1 + 2 * 0.22 < spread_s < 2 + 2 * 0.22
@@ -328,7 +328,7 @@ def test_latency_follows_the_queue_until_the_server_is_overloaded():
     rows = read_table("capacity/load-curve")
     loads = (0.2, 0.5, 0.8, 0.9)
     assert rows["verdict"] == ["pass"] * 4 + ["unknown"]
-    assert rows["busy share"] == pytest.approx([20, 50, 80, 90, 100], abs=3)
+    assert rows["utilization"] == pytest.approx([20, 50, 80, 90, 100], abs=3)
     for label, share in (("latency, median", 0.5), ("latency, 95th percentile", 0.95)):
         # 30 s have only a few long queues, so these are rough. benchmarks/queueing.py measures for longer.
         assert rows[label][:4] == pytest.approx([md1_latency_ms(load, share) for load in loads], rel=0.25)
@@ -375,8 +375,8 @@ def test_only_a_server_without_retries_recovers():
     rows = read_table("capacity/{no-retries")
     assert rows["verdict"] == ["pass", "unknown", "unknown"]
     assert rows["availability before the pause"] == [100, 100, 100]
-    assert rows["time until the service is back"][0] == pytest.approx((200 - 100) / 20 + 1, abs=0.3)
-    assert all(cell.startswith(">=") for cell in rows["time until the service is back"][1:])
+    assert rows["recovery time"][0] == pytest.approx((200 - 100) / 20 + 1, abs=0.3)
+    assert all(cell.startswith(">=") for cell in rows["recovery time"][1:])
 
     after_s = 25 + 2  # With the grace period.
     expected_percent = [100 * (after_s - 5) / after_s, 0, 100 * 4 / after_s]
