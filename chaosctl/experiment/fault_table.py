@@ -173,9 +173,9 @@ class FaultTable(TableModel):
     takes the nodes in turn, once each, as a rolling restart does."""
     adaptive: bool = False
     """Adapts a step of a `stepwise` run to the system, as the default plan does. The step begins when exactly one node
-    leads. A fault of 2.5 s or more is lengthened to outlast an election, and goes on while a healthy majority has no
+    leads. A fault of 2.5 s or more is lengthened to outlast an election, and continues while a healthy majority has no
     leader or serves nothing. If no node takes over, the step is tried once more after a rest. The step is skipped if
-    its links were idle even in a takeover. If it stops a majority of the nodes, its downtime is reported apart."""
+    its links were idle even in a failover. If it stops a majority of the nodes, its downtime is reported apart."""
 
     @property
     def file_point(self) -> str:

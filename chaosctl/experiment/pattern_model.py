@@ -48,7 +48,7 @@ class DiskTable(TableModel):
     """The disks of the nodes."""
 
     sync: Duration = 0.0
-    """How long each sync (fsync) takes. On real processes too, a node only waits for this time, and calls no fsync."""
+    """The latency of each fsync. Even on real processes, a node only waits for this time, and makes no system call."""
 
 
 class CpuTable(TableModel):
@@ -75,12 +75,12 @@ class VerifyTable(TableModel):
     """How many sleeps and timeouts may expire. A timer that leaves its node unchanged, as a resend may, is not
     counted."""
     crashes: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
-    """How often a node may crash, also in the middle of a sync. It restarts with what it had synced."""
+    """How often a node may crash, also in the middle of an fsync. It restarts with what it had fsynced."""
     duplicates: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
-    """How often a node may get a second copy of a message. A copy is not counted if the node only answers it again, or
+    """How often a node may get a second copy of a message. A copy is not counted if the node only responds again, or
     has restarted since the first."""
     slow_syncs: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
-    """How many syncs may take so long that messages and timers are handled meanwhile. All others finish at once."""
+    """How many fsyncs may take so long that messages and timers are handled meanwhile. All others finish at once."""
     operations: int | None = Field(None, ge=0)
     """How many operations clients send, in any order. They come from the start of `workload.script`, or from the
     workload if the file has no script. Default: the whole script. Without one, at most 3: two writes and a read."""

@@ -85,7 +85,7 @@ class LinkFault(Fault):
     """Affects only certain messages, such as the third one of a type."""
     until: When | Literal["one-leader"] | None = None
     """Ends the fault at a message, an event or a point in the code. With `one-leader`, a step of a service outlasts its
-    `duration` while two nodes lead."""
+    `duration` while there are two leaders."""
 
     @field_validator("match")
     @classmethod
@@ -393,7 +393,7 @@ class Loss(LinkFault):
 
     kind: Literal["loss"] = "loss"
     probability: Share = Field(1.0, gt=0, le=1)
-    """Share of messages that are lost."""
+    """Fraction of messages that are lost."""
 
     def impose(self, effect: Effect) -> None:
         effect.loss = self.probability
@@ -416,7 +416,7 @@ class Duplicate(LinkFault):
 
     kind: Literal["duplicate"] = "duplicate"
     probability: Share = Field(1.0, gt=0, le=1)
-    """Share of messages that arrive twice."""
+    """Fraction of messages that arrive twice."""
 
     def impose(self, effect: Effect) -> None:
         effect.duplicate = self.probability
@@ -437,7 +437,7 @@ class Reorder(LinkFault):
 
     kind: Literal["reorder"] = "reorder"
     probability: Share = Field(0.5, gt=0, le=1)
-    """Share of messages that are delayed."""
+    """Fraction of messages that are delayed."""
     window: Duration = Field(0.01, gt=0)
     """The longest delay. Each delay is between half of this time and all of it."""
 
@@ -507,7 +507,7 @@ class Reset(LinkFault):
 class HalfOpen(LinkFault):
     """Makes `to` silently forget the connections that `from` has opened, as a firewall or a failover does.
 
-    The caller gets a reset only for its next bytes or keep-alive probe. Without a timeout, it waits for ever.
+    The caller gets a reset only for its next bytes or keep-alive probe. Without a timeout, it waits forever.
     """
 
     can_hit_one_message = True
@@ -534,7 +534,7 @@ class HalfOpen(LinkFault):
 
 
 class Status(LinkFault):
-    """Answers HTTP requests or mails with an error, and closes their connection. The service does not get them."""
+    """Responds to HTTP requests or mails with an error, and closes their connection. The service does not get them."""
 
     can_hit_one_message = True
     needs_connections = True

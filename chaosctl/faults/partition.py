@@ -102,10 +102,10 @@ class Partition(Fault):
     """Which follower loses its `link` from `leader` to `follower` in a `stepwise` run, counted in the order of the
     nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
     until: Literal["takeover", "one-leader"] | None = None
-    """`takeover` isolates the leader until another node leads and the old leader has stepped down. If that took 5 s,
-    the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
-    `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while two nodes lead.
-    Both need `stepwise`, and wait at most for `recovery_timeout`."""
+    """`takeover` isolates the leader until a new leader is elected and the stale leader has stepped down. If that took
+    5 s, the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
+    `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while there are two leaders. Both need
+    `stepwise`, and wait at most for `recovery_timeout`."""
 
     def stepwise_only_keys(self) -> list[str]:
         keys = super().stepwise_only_keys()

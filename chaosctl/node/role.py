@@ -64,7 +64,7 @@ class Role(Generic[OptionsT_co]):
     """
 
     is_replicated: ClassVar[bool] = False
-    """Whether other nodes hold all that this role writes, so that it may reply before its own sync.
+    """Whether other nodes hold all that this role writes, so that it may reply before its own fsync.
 
     For any other role, the node reports such an early reply to the checks.
     """

@@ -20,7 +20,7 @@ from chaosctl.support.units import NS_PER_S
 
 
 class BusyShare:
-    """Share of the time in which the busiest node was receiving or sending messages: its utilization."""
+    """Fraction of the time in which the busiest node was receiving or sending messages: its utilization."""
 
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"
@@ -51,7 +51,7 @@ class OverloadTime:
 
     A node is overloaded while any of these is true:
 
-    - It is busy all the time, and operations go unserved.
+    - It is busy all the time, and requests fail.
     - Its queue overflows.
     - A message waits in its queue for a whole client timeout.
 

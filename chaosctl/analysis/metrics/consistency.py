@@ -73,8 +73,10 @@ class LostWrites:
     If another node lacks that write, reports call it *missing on* that node, and its check still fails. With several
     leaders or none, no copy outranks the others, so one final read that misses a write makes it lost.
 
-    The count is a lower bound if a node answered no final read, if a counter is wrong, or if a value that reads had
+    The count is a lower bound if a node responded to no final read, if a counter is wrong, or if a value that reads had
     missed was later overwritten. Use a set to see every loss.
+
+    The threshold `lost-writes == 0` tests a recovery point objective (RPO) of zero.
 
     A lost write counts in the phase in which it was acknowledged. A counter does not show which writes it lacks, so its
     losses count only for the whole run.
@@ -99,7 +101,7 @@ class LostWrites:
 
 
 class StaleReads:
-    """Share of successful reads that missed a write which was acknowledged before they began.
+    """Fraction of successful reads that missed a write which was acknowledged before they began.
 
     A client writes 1 and then 2, and both are acknowledged. A read that begins afterwards and returns 1 is stale.
 
@@ -185,8 +187,8 @@ class ConflictingWrites:
 class Overdrawn:
     """Money withdrawn beyond the opening balance and all deposits.
 
-    If an account holds 100 and each side of a partition pays out 80, the value is 60. Deposits without an answer are
-    assumed to have arrived, and withdrawals without an answer to have failed, so the value is never too high.
+    If an account holds 100 and each side of a partition pays out 80, the value is 60. Deposits without a response are
+    assumed to have arrived, and withdrawals without a response to have failed, so the value is never too high.
     """
 
     depends_on_time: ClassVar[bool] = False

@@ -32,7 +32,7 @@ class MessagesPerOperation:
 
 
 class SyncsPerOperation:
-    """Disk syncs per successful operation. The syncs of a database server are not seen."""
+    """Number of fsyncs per successful operation. The fsyncs of a database server are not seen."""
 
     unit: ClassVar[str] = "syncs"
     better: ClassVar[Direction] = "lower"

@@ -136,9 +136,9 @@ class LeaderConvergenceTime:
 
 
 class FencedWrites:
-    """Writes of old leaders that the resource refused.
+    """Writes of stale leaders that the resource rejected.
 
-    The resource is what leaders write to, such as shared storage. With *fencing*, it refuses a write of term 4 once it
+    The resource is what leaders write to, such as shared storage. With *fencing*, it rejects a write of term 4 once it
     has seen term 5, so a leader that was replaced can do no damage.
     """
 

@@ -64,12 +64,12 @@ class TakeoverTime:
 
     This is the failover time. If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
 
-    - With several takeovers, the longest counts. `extra.each` lists them all.
+    - With several failovers, the longest counts. `extra.each` lists them all.
     - A fault hits the leader if it targets it, or if it is a partition that leaves it without a majority.
     - A fault that the leader survived on its own does not count.
     - If no node took over, the value is a lower bound.
     - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
-    - If chaosctl has to poll for the leader, it may see the takeover up to `extra.precision_s` seconds late. The
+    - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
       truth then lies within `extra.bounds`, and a threshold between them is `unknown`.
     """
 

@@ -42,7 +42,7 @@ class MistakeRate:
 
 
 class QueryAccuracy:
-    """Share of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
+    """Fraction of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
 
     A monitor that suspects a running node for 1 s out of 10 s has an accuracy of 90 %. P_A is the literature's name for
     this share. On average, a mistake lasts (1 - `query-accuracy`) / `mistake-rate` seconds.

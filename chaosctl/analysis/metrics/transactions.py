@@ -93,14 +93,14 @@ class InDoubtTime:
 
 
 class AbortRate:
-    """Share of decided transactions that were aborted, by cause.
+    """Fraction of decided transactions that were aborted, by cause.
 
-    `extra.type` names a cause, and `extra.transactions` counts its aborts. Transfers that an outbox's receiver refused
+    `extra.type` names a cause, and `extra.transactions` counts its aborts. Transfers that an outbox's receiver rejected
     count too. The causes are:
 
     - `business-refusal`: insufficient funds, or sold out.
     - `lock-timeout`: a wait for a lock took too long, as in a deadlock.
-    - `participant-timeout`: a participant did not vote or answer in time.
+    - `participant-timeout`: a participant did not vote or respond in time.
     - `participant-error`: a participant's database reported an error.
     - `broker-unavailable`: the message broker was unavailable.
     - `check-back`: the broker asked for the outcome before the local transaction had ended.

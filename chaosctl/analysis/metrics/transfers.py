@@ -31,7 +31,7 @@ from chaosctl.analysis.metrics.needs import AUDITS, AnyOf
 
 
 class FracturedReads:
-    """Share of audits that saw a part of a transfer without another part.
+    """Fraction of audits that saw a part of a transfer without another part.
 
     An audit reads the balances of the accounts. It is fractured if it sees that 10 have left one account, but not that
     they have arrived in the other.
@@ -55,7 +55,7 @@ class FracturedReads:
 
 
 class DirtyReads:
-    """Share of audits that saw a transfer which was undone later."""
+    """Fraction of audits that saw a transfer which was rolled back later."""
 
     depends_on_time: ClassVar[bool] = False
     measures_damage: ClassVar[bool] = True

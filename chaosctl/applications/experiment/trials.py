@@ -157,7 +157,7 @@ class TrialAtMessage(TrialTable):
 class ResetTrial(TrialAtMessage):
     """Resets the connection that carries a message, so that the message is lost.
 
-    If that is the answer to a commit, the caller cannot know whether its work is done.
+    If that is the response to a commit, the caller cannot know whether its work is done.
     """
 
     kind: Literal["reset"] = "reset"
@@ -187,7 +187,7 @@ class LinkResetTrial(TrialTable):
     dest: str = Field(alias="to")
     """The service that it calls."""
     duration: DurationRange
-    """How long the resets go on."""
+    """How long the resets continue."""
 
     @field_validator("duration")
     @classmethod
@@ -207,7 +207,7 @@ class LinkResetTrial(TrialTable):
 class HalfOpenTrial(TrialAtMessage):
     """Loses a message and its connection without telling the caller, as a firewall does that forgets the connection.
 
-    A program that waits there without a timeout or a keep-alive probe waits for ever.
+    A program that waits there without a timeout or a keep-alive probe waits forever.
     """
 
     kind: Literal["half-open"] = "half-open"
@@ -217,7 +217,7 @@ class HalfOpenTrial(TrialAtMessage):
 
 
 class StatusTrial(TrialAtMessage):
-    """Answers an HTTP call or a mail with an error, in place of the service that should get it."""
+    """Responds to an HTTP call or a mail with an error, in place of the service that should get it."""
 
     kind: Literal["status"] = "status"
     status: int = Field(503, ge=400, le=599)

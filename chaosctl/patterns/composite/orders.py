@@ -615,14 +615,14 @@ class OrdersOptions(Options, frozen=True):
     expiry: Timeout = 0.3
     """Maximum age of the data that a storefront has from other nodes."""
     retry: Retry = 0.1
-    """Time until an unanswered request is sent again."""
+    """Time until an unacknowledged request is retried."""
 
 
 # Broken variants: each overrides one step of one role.
 
 
 class AcknowledgesFirst(Storefront):
-    """Confirms an order before it is on disk. A crash in between loses the order."""
+    """Acknowledges an order before it is on disk. A crash in between loses the order."""
 
     violates = "orders-kept"
 
@@ -632,7 +632,7 @@ class AcknowledgesFirst(Storefront):
 
 
 class NeverExpires(Storefront):
-    """Answers `browse` from old data, without an age limit."""
+    """Serves `browse` from stale data, without an age limit."""
 
     violates = "soft-state-bounded"
 

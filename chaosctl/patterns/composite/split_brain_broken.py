@@ -6,7 +6,7 @@ from chaosctl.patterns.composite.split_brain import Account, Append, Have
 
 
 class AnswersFirst(Account):
-    """Confirms an account entry when only its own copy has it. After a partition, the entry is lost."""
+    """Acknowledges an account entry when only its local replica has it. After a partition, the entry is lost."""
 
     violates = "acknowledged-kept"
 
@@ -18,7 +18,7 @@ class AnswersFirst(Account):
 
 
 class LongestWins(Account):
-    """Keeps the longest copy instead of the newest. Unconfirmed entries of an old leader survive."""
+    """Keeps the longest copy instead of the newest. Unacknowledged entries of a stale leader survive."""
 
     violates = "acknowledged-kept"
 

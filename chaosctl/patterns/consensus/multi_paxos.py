@@ -650,7 +650,7 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     heartbeat: Interval = 0.02
     """Time between messages of the leader."""
     election_timeout_min: Timeout = 0.1
-    """Shortest time without a message from the leader until a node tries to lead."""
+    """Shortest time without a message from the leader until a node starts an election."""
     election_timeout_max: Timeout = 0.2
     """Longest election timeout. Each node draws its timeout between the shortest and the longest. If you set only the
     shortest, this is twice as long."""
@@ -661,7 +661,7 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     snapshot: int = 0
     """Number of log entries after which a node saves its state and deletes them. 0 means never."""
     lease: Duration = 0.0
-    """How long the leader answers reads alone after a majority has confirmed it. 0 means never."""
+    """How long the leader serves reads locally after a majority has confirmed it. 0 means never."""
     drift: Rate = 0.1
     """With a lease: how much faster or slower clocks may run. 0.1 means one second in ten."""
 

@@ -6,7 +6,7 @@ from chaosctl.patterns.replication.key_value import Read, ReadOk
 
 
 class ReadsItsCopy(LeasedStore):
-    """Answers reads from its own copy. An isolated or slow node returns old values."""
+    """Serves reads from its local replica. An isolated or slow node returns stale values."""
 
     violates = "linearizable"
 
@@ -28,7 +28,7 @@ class FirstSlotOnly(LogProposer):
 
 
 class LazyLease(LogProposer):
-    """Assumes that it has a lease while it still asks for one. An isolated leader returns old values."""
+    """Assumes that it has a lease while it is still requesting one. An isolated leader returns stale values."""
 
     violates = "linearizable"
 

@@ -551,15 +551,15 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
     only_in: ClassVar = {"proposer_timeout": Mode("proposers", "distinguished")}
 
     retry: Retry = 0.05
-    """Time until an unanswered request is sent again."""
+    """Time until an unacknowledged request is retried."""
     backoff: Pause = 0.01
-    """After a refusal, a proposer waits for a random part of this time. It doubles each time, up to 20-fold."""
+    """After a rejection, a proposer waits for a random part of this time. It doubles each time, up to 20-fold."""
     proposers: Literal["duelling", "distinguished"] = "duelling"
     """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
     answers (2.4).
     """
     proposer_timeout: Timeout = 0.1
-    """With "distinguished" proposers: how long a node waits for that answer."""
+    """With "distinguished" proposers: how long a node waits for that response."""
     learners: Literal["all", "distinguished"] = "all"
     """"all": acceptors inform every learner. "distinguished": they inform one, which informs the others (2.3)."""
 

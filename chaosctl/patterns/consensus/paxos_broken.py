@@ -5,7 +5,7 @@ from chaosctl.patterns.consensus.paxos import Acceptor, Ballot, ChosenSeen, Lear
 
 
 class PromisesUnsynced(Acceptor):
-    """Answers a prepare before the promise is on disk. After a crash, it accepts a lower ballot."""
+    """Responds to a prepare before the promise is on disk. After a crash, it accepts a lower ballot."""
 
     violates = "agreement"
 

@@ -19,7 +19,7 @@ class VotesUnsynced(Voter):
 
 
 class VotesAgain(Voter):
-    """Votes for every node that asks, also in the same term."""
+    """Votes for every candidate, even in the same term."""
 
     violates = "one-vote-a-term"
 
@@ -48,7 +48,7 @@ class HalfIsEnough(Voter):
 
 
 class BelievesItself(Voter):
-    """Confirms that it leads without asking a majority. An isolated leader does this beside its successor."""
+    """Confirms its leadership without a quorum. An isolated leader does this beside its successor."""
 
     violates = "one-effective-leader"
 
@@ -82,7 +82,7 @@ class CommitsOldTerms(Member):
 
 
 class AppendsUnsynced(Member):
-    """Confirms entries before they are on disk. A crash loses a committed entry."""
+    """Acknowledges entries before they are on disk. A crash loses a committed entry."""
 
     violates = "linearizable"
 

@@ -324,7 +324,7 @@ class BullyOptions(DetectorOptions, frozen=True):
     reply_timeouts: ClassVar = ("answer_timeout",)
 
     rule: Literal["majority", "none"] = "majority"
-    """"majority": the leader works only while a majority of all members answers it. "none": the algorithm of the paper,
+    """"majority": the leader works only while a majority of all members responds. "none": the algorithm of the paper,
     for networks without partitions.
     """
     tie_breaker: str = ""
@@ -336,9 +336,9 @@ class BullyOptions(DetectorOptions, frozen=True):
     new leader after an election.
     """
     answer_timeout: Timeout = 0.06
-    """A member without an answer by then counts as crashed (2 T_m + T_p in the paper)."""
+    """A member without a response by then counts as crashed (2 T_m + T_p in the paper)."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """How long a member waits for the answer to a request that it forwards."""
+    """How long a member waits for the response to a request that it forwards."""
 
     def uses_quorum(self) -> bool:
         return self.rule == "majority"
@@ -360,7 +360,7 @@ MAJORITY_RULE = {"with the majority rule": Remedy(["system.options.rule=majority
 
 BULLY = Pattern(
     name="bully",
-    summary="Bully election: the running node with the highest number leads",
+    summary="Bully election: the running node with the highest number wins",
     roles=AlwaysAnswering({"member": Member, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     single_node_roles=("resource",),

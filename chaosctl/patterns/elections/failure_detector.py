@@ -102,7 +102,7 @@ class Monitor(Role[NfdOptions]):
 
 FAILURE_DETECTOR = Pattern(
     name="failure-detector",
-    summary="Monitors that suspect silent nodes: fixed timeout, phi accrual or Chen's NFD-S",
+    summary="Monitors that suspect unresponsive nodes: fixed timeout, phi accrual or Chen's NFD-S",
     roles=AlwaysAnswering({"monitor": Monitor, "watched": Watched}),
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),

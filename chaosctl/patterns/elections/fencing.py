@@ -151,7 +151,7 @@ class Resource(Role):
 
 
 class NoFence(Resource):
-    """The resource accepts every fencing token. Late writes of an old leader are accepted."""
+    """The resource accepts every fencing token. Late writes of a stale leader are accepted."""
 
     violates = "one-effective-leader"
 

@@ -536,9 +536,9 @@ class VoterOptions(Options, frozen=True):
     pre_vote: bool = True
     """A node asks whether a majority would vote for it before it starts an election (thesis, 9.6)."""
     check_quorum: bool = True
-    """A leader without answers from a majority steps down. Nodes with a leader do not vote (6.2, 4.2.3)."""
+    """A leader without responses from a majority steps down. Nodes with a leader do not vote (6.2, 4.2.3)."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """How long a node waits for the answer to a request that it forwards."""
+    """How long a node waits for the response to a request that it forwards."""
 
 
 class RaftOptions(VoterOptions, frozen=True):

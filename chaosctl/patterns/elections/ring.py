@@ -342,14 +342,14 @@ class RingOptions(DetectorOptions, frozen=True):
     heartbeat: Interval = 0.03
     """Time between the heartbeats that the leader sends round the ring."""
     hop_timeout: Timeout = 0.03
-    """A member that does not acknowledge a message by then is skipped until it answers again."""
+    """A member that does not acknowledge a message by then is skipped until it responds again."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """How long a member waits for the answer to a request that it forwards."""
+    """How long a member waits for the response to a request that it forwards."""
 
 
 RING = Pattern(
     name="ring",
-    summary="Ring election: a token collects candidates, and the highest one leads",
+    summary="Ring election: a token collects candidates, and the highest one wins",
     roles=AlwaysAnswering({"ring-member": RingMember, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     single_node_roles=("resource",),

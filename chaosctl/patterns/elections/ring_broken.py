@@ -19,7 +19,7 @@ class CountsVisible(RingMember):
 
 
 class BelievesItself(RingMember):
-    """Confirms that it leads without asking a majority. An isolated node with a slow clock does this too long."""
+    """Confirms its leadership without a quorum. An isolated node with a slow clock does this too long."""
 
     violates = "one-effective-leader"
 

@@ -595,9 +595,9 @@ class EventualOptions(Options, frozen=True):
     n: Annotated[int, Meta(ge=0)] = 0
     """Replicas of each key. 0 means all nodes."""
     r: Annotated[int, Meta(ge=1)] = 1
-    """Replicas that must answer a read."""
+    """Replicas that must respond to a read."""
     w: Annotated[int, Meta(ge=1)] = 1
-    """Replicas that must answer a write."""
+    """Replicas that must acknowledge a write."""
     ask: Literal["all", "quorum"] = "all"
     """Send each request to "all" replicas, or only to a random "quorum"."""
     gossip: Pause = 0.05
@@ -605,19 +605,19 @@ class EventualOptions(Options, frozen=True):
     read_repair: bool = True
     """A read updates old replicas."""
     handoff: bool = True
-    """A node keeps writes for a silent replica and sends them later. Such a hint counts towards `w` in place of the
-    replica, which is called a sloppy quorum."""
+    """A node keeps writes for an unresponsive replica and sends them later. Such a hint counts towards `w` in place of
+    the replica, which is called a sloppy quorum."""
     handoff_interval: Interval = 0.1
     """Time between the attempts to hand such writes to their replica."""
     replica_timeout: Timeout = 0.15
-    """Time until a replica counts as silent."""
+    """Time until a replica counts as unresponsive."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a request without enough answers fails."""
+    """Time until a request without enough responses fails."""
 
 
 EVENTUAL = Pattern(
     name="eventual",
-    summary="Every node answers, and replicas converge later, as in Dynamo",
+    summary="Every node is writable, and replicas converge later, as in Dynamo",
     roles=AlwaysAnswering({"replica": Replica, "handoff": Handoff}),
     roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),

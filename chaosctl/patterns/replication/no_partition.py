@@ -85,7 +85,7 @@ class SuspectingServer(Server):
 
 
 class AnswersFirst(SuspectingServer):
-    """Confirms a write before the backup has it. A crash in between loses the write."""
+    """Acknowledges a write before the backup has it. A crash in between loses the write."""
 
     violates = "linearizable"
 
@@ -104,7 +104,7 @@ class KeepsOldCopy(SuspectingServer):
 
 NO_PARTITION = Pattern(
     name="no-partition",
-    summary="Primary and backup that treat silence as a crash: right for crashes, wrong for partitions",
+    summary="Primary and backup that treat a timeout as a crash: right for crashes, wrong for partitions",
     roles=AlwaysAnswering({"server": SuspectingServer}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),

@@ -450,11 +450,11 @@ class PrimaryBackupOptions(Options, frozen=True):
     only_in: ClassVar = {"lag": Mode("mode", "asynchronous")}
 
     mode: Literal["synchronous", "asynchronous"] = "synchronous"
-    """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""
+    """"synchronous": the primary acknowledges a write when the backup has it. "asynchronous": it does not wait."""
     heartbeat: Interval = 0.03
     """Time between heartbeats."""
     backup_timeout: Timeout = 0.15
-    """Time until the backup counts as silent. With "synchronous", the primary then refuses new requests."""
+    """Time until the backup counts as unresponsive. With "synchronous", the primary then rejects new requests."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node gives up a request."""
     lag: Duration = 0.1
@@ -469,7 +469,7 @@ class PrimaryBackupOptions(Options, frozen=True):
 
 PRIMARY_BACKUP = Pattern(
     name="primary-backup",
-    summary="Two copies that must both answer. An administrator promotes the backup",
+    summary="Two replicas that must both acknowledge. An administrator promotes the backup",
     roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),

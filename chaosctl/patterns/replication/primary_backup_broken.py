@@ -25,7 +25,7 @@ class NoFence(Server):
 
 
 class AcknowledgesFirst(Server):
-    """The backup confirms a write before it is on disk. If it crashes and becomes primary, the write is lost."""
+    """The backup acknowledges a write before it is on disk. If it crashes and becomes primary, the write is lost."""
 
     violates = "linearizable"
 

@@ -299,11 +299,11 @@ class RegisterOptions(Options, frozen=True):
     allows_any_quorums: ClassVar = True
 
     r: Annotated[int, Meta(ge=0)] = 0
-    """Replicas that must answer the first phase of a read or write. 0 means a majority."""
+    """Replicas that must respond to the first phase of a read or write. 0 means a majority."""
     w: Annotated[int, Meta(ge=0)] = 0
-    """Replicas that must answer the second phase. 0 means a majority."""
+    """Replicas that must respond to the second phase. 0 means a majority."""
     retry: Retry = 0.05
-    """Time until an unanswered request is sent again."""
+    """Time until an unacknowledged request is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node gives up a request."""
 

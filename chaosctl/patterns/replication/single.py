@@ -100,7 +100,7 @@ class Server(Role[SingleOptions]):
 
 
 class AnswersFirst(Server):
-    """Confirms a write before it is on disk. A crash in between loses the write."""
+    """Acknowledges a write before it is on disk. A crash in between loses the write."""
 
     violates = "linearizable"
 

@@ -614,7 +614,7 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     """"embedded", or a real "redis" server."""
     broker_sync: BrokerSync = "default"
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
-    confirms them ("always").
+    acknowledges them ("always").
     """
 
     limit: int = 0
@@ -630,9 +630,9 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     retry: Retry = 0.1
     """Time until the broker repeats a delivery or a check."""
     tries: Annotated[int, msgspec.Meta(ge=1)] = DEFAULT_TRIES
-    """Deliveries that a consumer may refuse before the message becomes a dead letter. Unanswered ones do not count."""
+    """Deliveries that a consumer may reject before the message becomes a dead letter. Timeouts do not count."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """How long a node waits for the answer to a request that it forwards."""
+    """How long a node waits for the response to a request that it forwards."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
 

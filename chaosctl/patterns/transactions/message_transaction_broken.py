@@ -5,7 +5,7 @@ from chaosctl.patterns.transactions.message_transaction import Broker, LocalOutc
 
 
 class CommitsUnknown(ResourceManager):
-    """Answers "commit" for a transaction that it does not know, as in RocketMQ's example."""
+    """Responds "commit" for a transaction that it does not know, as in RocketMQ's example."""
 
     violates = "atomic-commit"
 
@@ -17,7 +17,7 @@ class CommitsUnknown(ResourceManager):
 
 
 class AnswersUnfenced(ResourceManager):
-    """Answers "rollback" for an unknown transaction and does not record this. The transaction may still commit."""
+    """Responds "rollback" for an unknown transaction and does not record this. The transaction may still commit."""
 
     violates = "atomic-commit"
 
@@ -26,7 +26,7 @@ class AnswersUnfenced(ResourceManager):
 
 
 class NeverChecks(Broker):
-    """The broker never asks for the outcome of a transaction. If the answer is lost, the message stays hidden."""
+    """The broker never asks for the outcome of a transaction. If the response is lost, the message stays hidden."""
 
     violates = "nothing-left"
 

@@ -361,7 +361,7 @@ class SagaOptions(AccountOptions, frozen=True):
     limit.
     """
     retry: Retry = 0.05
-    """Time until an unanswered step or compensation is sent again. Together with `tries`, it decides how long the
+    """Time until an unacknowledged step or compensation is retried. Together with `tries`, it decides how long the
     orchestrator waits for a step."""
     tries: int = 3
     """Attempts until a step before the last one is given up. After a crash, there is no maximum."""

@@ -6,7 +6,7 @@ from chaosctl.patterns.transactions.saga import Fence, Orchestrator, ResourceMan
 
 
 class SkipsUnansweredStep(Orchestrator):
-    """Does not compensate a step without an answer, although the step may have happened."""
+    """Does not compensate a step without a response, although the step may have happened."""
 
     violates = "eventual-atomicity"
 
@@ -35,7 +35,7 @@ class CompensatesTwice(ResourceManager):
 
 
 class BeginsInMemory(Orchestrator):
-    """Keeps running sagas only in memory. After a crash, they stay half done."""
+    """Keeps running sagas only in memory. After a crash, they stay partially committed."""
 
     violates = "eventual-atomicity"
 

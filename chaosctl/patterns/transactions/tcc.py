@@ -424,9 +424,9 @@ class TccOptions(AccountOptions, frozen=True):
     """The accounts and timeouts of the protocol."""
 
     try_timeout: Timeout = 0.1
-    """A transaction without all answers to Try by then is cancelled."""
+    """A transaction without all responses to Try by then is cancelled."""
     retry: Retry = 0.05
-    """Time until an unanswered Confirm or Cancel is sent again."""
+    """Time until an unacknowledged Confirm or Cancel is retried."""
     lock_timeout: Timeout = accounts.VOTE_LOCK_TIMEOUT_S
     """How long a transaction waits for a locked row."""
 

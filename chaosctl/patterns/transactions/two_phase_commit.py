@@ -640,7 +640,7 @@ class TwoPhaseCommitOptions(AccountOptions, frozen=True):
     vote_timeout: Timeout = 0.1
     """How long the manager waits for each participant's work, and then for the votes, before it aborts."""
     retry: Retry = 0.05
-    """Time until an unanswered commit is sent again, and until a participant in doubt asks for the decision."""
+    """Time until an unacknowledged commit is retried, and until a participant in doubt asks for the decision."""
     lock_timeout: Timeout = accounts.VOTE_LOCK_TIMEOUT_S
     """A participant that waits longer for a locked row votes "no"."""
 

@@ -207,7 +207,7 @@ def encode_key(key: Any) -> str:
 
 
 class DirtyRead(TxnStore):
-    """Writes each step of a transaction at once. Other transactions see it half done."""
+    """Writes each step of a transaction at once. Other transactions see its uncommitted writes."""
 
     violates = "read-committed"
 
@@ -251,7 +251,7 @@ class Fractured(TxnStore):
 
 
 class StaleCopy(TxnStore):
-    """Answers before it updates its copy. The answer misses transactions that have already ended."""
+    """Responds before it updates its copy. The response misses transactions that have already ended."""
 
     violates = "strict-serializable"
 

@@ -45,7 +45,7 @@ class AccountOptions(WorkloadOptions, frozen=True):
     deposits: Share = 0.3
     """Share of deposits."""
     reads: Share = 0.1
-    """Share of requests for the balance."""
+    """Fraction of requests for the balance."""
     opening: int | None = None
     """Opening balance of your own nodes. A pattern has it in `system.options`."""
 
@@ -61,7 +61,7 @@ class AccountOptions(WorkloadOptions, frozen=True):
 class Account(Workload):
     """Clients `deposit` and `withdraw`, and ask for the `balance`. Each account entry has a unique number.
 
-    The answer contains the position in the statement. A withdrawal fails if the balance is too low. At the end,
+    The response contains the position in the statement. A withdrawal fails if the balance is too low. At the end,
     clients request the whole statement from every node.
     """
 

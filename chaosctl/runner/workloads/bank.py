@@ -93,11 +93,11 @@ class BankOptions(WorkloadOptions, frozen=True):
     accounts: Annotated[int, msgspec.Meta(ge=2)] = 10
     """Number of accounts. Default: as many as the pattern has."""
     hot: Share = 0.0
-    """Share of transfers that compete for the same two accounts, a0 and a1."""
+    """Fraction of transfers that compete for the same two accounts, a0 and a1."""
     audits: Share = 0.1
     """Share of audits."""
     guaranteed: Share = 0.0
-    """Share of transfers that a third account must also be able to pay. Only for `two-phase-commit`."""
+    """Fraction of transfers that a third account must also be able to pay. Only for `two-phase-commit`."""
     balance: int | None = None
     """Initial balance of each account of your own nodes. Without it, clients first audit every node."""
 
@@ -108,7 +108,7 @@ class BankOptions(WorkloadOptions, frozen=True):
 class Bank(AuditedWorkload):
     """Clients `transfer` money between accounts, and `audit` the accounts of one node.
 
-    If the system refuses a transfer (insufficient funds, aborted), the operation fails. At the end, clients audit
+    If the system rejects a transfer (insufficient funds, aborted), the operation fails. At the end, clients audit
     every node.
     """
 
@@ -188,7 +188,7 @@ class OrderOptions(WorkloadOptions, frozen=True):
     customers: Count = 10
     """Number of customers. Default: as many as the pattern has."""
     hot: Share = 0.0
-    """Share of orders for i0, which is soon sold out."""
+    """Fraction of orders for i0, which is soon sold out."""
     audits: Share = 0.1
     """Share of audits."""
 
@@ -199,7 +199,7 @@ class OrderOptions(WorkloadOptions, frozen=True):
 class OrderWorkload(AuditedWorkload):
     """Clients `buy` one unit of an item, and `audit` the accounts of one node.
 
-    If the system refuses an order (sold out, insufficient funds, aborted), the operation fails. At the end, clients
+    If the system rejects an order (sold out, insufficient funds, aborted), the operation fails. At the end, clients
     audit every node.
     """
 

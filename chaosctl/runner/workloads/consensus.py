@@ -100,7 +100,7 @@ class Consensus(Workload):
 
 
 class Leadership(Workload):
-    """Clients ask `who-leads`. The answer names a leader that a majority has confirmed after the request."""
+    """Clients ask `who-leads`. The response names a leader that a majority has confirmed after the request."""
 
     operations = ("who-leads",)
     idempotent = frozenset({"who-leads"})
@@ -130,7 +130,7 @@ class Suspects(Workload):
 
 
 class FencedWork(Workload):
-    """Clients request `work`. The answer names the node and its fencing token."""
+    """Clients request `work`. The response names the node and its fencing token."""
 
     operations = ("work",)
 

@@ -51,7 +51,7 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     reads: Share = 0.5
     """Share of reads."""
     cas: Share = 0.0
-    """Share of compare-and-set operations."""
+    """Fraction of compare-and-set operations."""
     in_a_row: Count = 1
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
     writes_first: bool = False

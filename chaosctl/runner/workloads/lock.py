@@ -41,7 +41,7 @@ class LockOptions(WorkloadOptions, frozen=True):
 class LockWorkload(Workload):
     """Clients `acquire` a lock and `release` it with their next operation. Each acquire has a new owner.
 
-    The answer may contain a fencing token.
+    The response may contain a fencing token.
     """
 
     Options = LockOptions

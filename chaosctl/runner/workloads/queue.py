@@ -28,7 +28,7 @@ class QueueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations enqueue a message."""
 
     dequeues: Share = 0.55
-    """Share of dequeues. With more than half, the queue stays short."""
+    """Fraction of dequeues. With more than half, the queue stays short."""
 
     def shares(self) -> dict[str, float]:
         return {"dequeue": self.dequeues, "enqueue": 1 - self.dequeues}

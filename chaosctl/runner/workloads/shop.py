@@ -43,7 +43,7 @@ class ShopOptions(WorkloadOptions, frozen=True):
     items: Count = 5
     """Number of items. Default: as many as the pattern has."""
     orders: Share = 0.4
-    """Share of orders. At most 0.8, because the rest tracks them."""
+    """Fraction of orders. At most 0.8, because the rest tracks them."""
 
     def __post_init__(self) -> None:
         if self.orders > 1 - TRACK_SHARE:

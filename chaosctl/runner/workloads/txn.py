@@ -41,7 +41,7 @@ class TxnOptions(WorkloadOptions, frozen=True):
     longest: Count = 4
     """Maximum number of reads and writes in a transaction."""
     reads: Share = 0.5
-    """Share of reads in a transaction."""
+    """Fraction of reads in a transaction."""
 
 
 class _Transactions(Workload):

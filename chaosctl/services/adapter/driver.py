@@ -100,7 +100,7 @@ class Instructions(msgspec.Struct):
     """Paths of the namespaces to enter, if the node has a network of its own."""
     start_timeout: float
     timeout: float
-    """How long a client waits for an answer."""
+    """How long a client waits for a response."""
     has_leader: bool = False
     """Whether the adapter polls `System.term_led`."""
     boundary: Boundary | None = None

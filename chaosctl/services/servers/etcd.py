@@ -34,7 +34,7 @@ class EtcdOptions(SystemOptions, frozen=True):
     """How clients use etcd."""
 
     serializable: bool = False
-    """A node answers reads from its own copy, which may be old."""
+    """A node serves reads from its local replica, which may be stale."""
     lease: int = 0
     """Seconds after which etcd takes the lock from an owner who does not renew it. 0: never."""
 

@@ -32,7 +32,7 @@ class GaleraOptions(MariaDbOptions, frozen=True):
     """Server settings, under MariaDB's names."""
 
     innodb_flush_log_at_trx_commit: Literal[0, 1] = 1
-    """1: a node syncs a commit before it acknowledges it. 0: it syncs each second, as Galera's manual recommends."""
+    """1: a node fsyncs a commit before it acknowledges it. 0: it fsyncs each second, as Galera's manual recommends."""
     wsrep_sync_wait: Literal[0, 1] = 0
     """1: before a transaction reads, its node applies all earlier commits."""
 

@@ -44,7 +44,7 @@ class NatsOptions(SystemOptions, frozen=True):
     """How servers write to their disks."""
 
     sync_interval: str = "2m"
-    """How often a server syncs its files. `always`: before it acknowledges. To change this, you need NATS 2.10."""
+    """How often a server fsyncs its files. `always`: before it acknowledges. To change this, you need NATS 2.10."""
 
 
 class _StreamPrefix(NamedTuple):

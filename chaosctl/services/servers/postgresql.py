@@ -89,7 +89,7 @@ class PostgreSqlOptions(SystemOptions, frozen=True):
     synchronous_commit: Literal["off", "local", "remote_write", "on", "remote_apply"] = "local"
     """What a commit waits for: `off` nothing, `local` the disk of the primary, all others also a standby."""
     local_commits: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
-    """Share of connections that use `local` in any case."""
+    """Fraction of connections that use `local` in any case."""
     reads: Literal["primary", "every-node"] = "primary"
     """Where transactions run that only read."""
     extensions: list[Annotated[str, msgspec.Meta(pattern=r"^[\w-]+$")]] = msgspec.field(default_factory=list)

@@ -91,7 +91,7 @@ class RedisOptions(SystemOptions, frozen=True):
     """The persistence policy."""
 
     sync: BrokerSync = "always"
-    """When the server syncs its append-only file. `default`: it has no such file, and takes only snapshots."""
+    """When the server fsyncs its append-only file. `default`: it has no such file, and takes only snapshots."""
 
 
 class Redis(System):

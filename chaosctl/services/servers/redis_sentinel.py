@@ -37,9 +37,9 @@ class RedisSentinelOptions(SystemOptions, frozen=True):
     """How the servers are configured."""
 
     min_replicas_to_write: int = 0
-    """A primary refuses writes while fewer replicas follow it."""
+    """A primary rejects writes while fewer replicas follow it."""
     appendfsync: Literal["always", "everysec", "no"] = "always"
-    """When a server syncs what it writes to its log. Redis's own default is `everysec`."""
+    """When a server fsyncs what it writes to its log. Redis's own default is `everysec`."""
 
 
 class RedisSentinel(System):

@@ -52,7 +52,7 @@ class ZooKeeperOptions(SystemOptions, frozen=True):
     """How clients read."""
 
     sync: bool = False
-    """Before each read, the node catches up with the leader. The leader itself asks nobody."""
+    """Before each read, the node catches up with the leader. The leader itself contacts no quorum."""
     write_first: bool = False
     """Before each read, the client writes something, which needs a majority."""
 

@@ -40,7 +40,7 @@ class TakesTwice(Supervisor):
 
 
 class SwitchesByItself(Supervisor):
-    """Takes over when the leader is silent, although only an operator may order this."""
+    """Fails over when the leader is unresponsive, although only an operator may order this."""
 
     violates = "manual-means-manual"
 
@@ -49,7 +49,7 @@ class SwitchesByItself(Supervisor):
 
 
 class IgnoresEpochs(Worker):
-    """Workers accept tasks from any leader. They run late tasks of an old leader."""
+    """Workers accept tasks from any leader. They run late tasks of a stale leader."""
 
     violates = "obedience"
 

@@ -414,7 +414,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """"hot" receives every change at once, "cold" a copy at each `checkpoint`. "none": no standby."""
     switch: Literal["automatic", "manual", "election"] = "automatic"
     """"automatic": the standby takes over when a majority suspects the leader. "manual": an operator sends `promote`.
-    "election": the first supervisor that wins an election leads. Give this role to every node.
+    "election": the first supervisor that wins an election is the leader. Give this role to every node.
     """
     checkpoint: Interval = 0.2
     """With "cold": time between copies."""
@@ -429,9 +429,9 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     task_timeout: Retry = 0.15
     """Time until an unfinished task goes to another worker. A backlog extends it, and so does each further try."""
     retry: Retry = 0.1
-    """Time until an unanswered message is sent again."""
+    """Time until an unacknowledged message is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """How long a node waits for the answer to a request that it forwards."""
+    """How long a node waits for the response to a request that it forwards."""
 
     @property
     def copy_timeout(self) -> float:

@@ -36,7 +36,7 @@ class MarksFirst(ResourceManager):
 
 
 class KeepsTheMoney(ResourceManager):
-    """Refuses a transfer without telling the sender. The money is lost."""
+    """Rejects a transfer without telling the sender. The money is lost."""
 
     violates = "eventual-atomicity"
 

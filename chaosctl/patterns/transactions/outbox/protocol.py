@@ -312,7 +312,7 @@ class OutboxOptions(AccountOptions, frozen=True):
     """"embedded" sends messages directly, or through the role `broker` if a node has it. "redis" is a real server."""
     broker_sync: BrokerSync = "default"
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
-    confirms them ("always").
+    acknowledges them ("always").
     """
 
     limit: int = 0
@@ -320,13 +320,13 @@ class OutboxOptions(AccountOptions, frozen=True):
     poll: Interval = 0.02
     """How often a node reads its message table."""
     retry: Retry = 0.1
-    """Time until an unanswered message is sent again."""
+    """Time until an unacknowledged message is retried."""
     tries: int = 5
     """Attempts after which a message is left to reconciliation."""
     reconcile: Interval = 0.5
     """How often nodes compare sent and received messages."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """How long a node waits for the answer to a request that it forwards."""
+    """How long a node waits for the response to a request that it forwards."""
     lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
 
