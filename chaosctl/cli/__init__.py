@@ -16,6 +16,7 @@ from typing import Any
 from chaosctl.support.encodings import use_fallbacks
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ChaosctlError, ExitCode
+from chaosctl.support.text import fit_to_terminal
 
 STDOUT_FD = 1
 STDERR_FD = 2
@@ -36,7 +37,7 @@ def main() -> None:
             finally:
                 sys.stdout.flush()  # Report a full disk now. During shutdown it would cause exit code 120.
     except ChaosctlError as error:
-        print(error, file=sys.stderr)
+        print(fit_to_terminal(str(error), sys.stderr), file=sys.stderr)
         if os.environ.get("GITHUB_ACTIONS") == "true":
             report_error_to_github(error)
         sys.exit(error.exit_code)

@@ -17,7 +17,7 @@ import typer
 
 from chaosctl.analysis.checks import CHECKS
 from chaosctl.analysis.metrics import METRICS
-from chaosctl.cli.output import print_json
+from chaosctl.cli.output import print_json, print_text
 from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, stems_that_find
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import similar_name, unknown_name_text
@@ -105,7 +105,7 @@ def list_(
     if as_json:
         print_json(found)
     else:
-        typer.echo(text)
+        print_text(text)
 
 
 def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list["Entry"]]:

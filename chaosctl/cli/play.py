@@ -16,7 +16,7 @@ from rich.console import Console
 
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import ExperimentName, Overrides, Results
-from chaosctl.cli.output import print_notice
+from chaosctl.cli.output import print_notice, print_text
 from chaosctl.cli.run import recorded_command
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.play.engine import Engine
@@ -89,7 +89,7 @@ def _list_challenges() -> None:
     width = max(len(name) for name in goals)
     for name, goal in goals.items():
         typer.echo(f"chaosctl play {name:{width}}  {goal}")
-    typer.echo("\nYou can also play any other pattern or experiment of `chaosctl list`, and your own service.")
+    print_text("\nYou can also play any other pattern or experiment of `chaosctl list`, and your own service.")
 
 
 def _result_of(run: StoredRun, game: Game, results: Path) -> Result:

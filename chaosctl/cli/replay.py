@@ -7,7 +7,7 @@ import typer
 
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.cli.options import RecordedResults
-from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
+from chaosctl.cli.output import print_json, print_text, stdout_symbols, terminal_width
 from chaosctl.search.replay import Replay
 from chaosctl.search.replay import replay as replay_run
 from chaosctl.support.errors import ExitCode
@@ -33,7 +33,7 @@ def replay(
         divergence = vars(outcome.divergence) if outcome.divergence else None
         print_json({"folder": str(folder), "same": divergence is None, "first": divergence, "reasons": outcome.reasons})
     else:
-        typer.echo(_render(folder, outcome))
+        print_text(_render(folder, outcome))
     raise typer.Exit(ExitCode.REGRESSED if outcome.divergence else ExitCode.PASSED)
 
 

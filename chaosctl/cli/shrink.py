@@ -12,7 +12,7 @@ from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, RUN_FILE
 from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import Results, parse_seconds
-from chaosctl.cli.output import print_json
+from chaosctl.cli.output import print_json, print_text
 from chaosctl.cli.progress import searching
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
@@ -57,7 +57,7 @@ def shrink(
     if as_json:
         print_json(document)
     else:
-        typer.echo(shrink_text.render(document) + "\n")
+        print_text(shrink_text.render(document) + "\n")
     raise typer.Exit(ExitCode.PASSED)
 
 

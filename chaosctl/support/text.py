@@ -6,15 +6,20 @@ node's output could control the terminal.
 
 import re
 import shlex
+import shutil
 import sys
 import textwrap
 import unicodedata
 from collections.abc import Sequence
+from typing import TextIO
 
 import msgspec
 
 MAX_NAMES_SHOWN = 3
 """How many names `abbreviate` lists. It only counts the remaining names."""
+
+UNBREAKABLE_LINE = re.compile(r"(^ *|: |  )chaosctl [a-z]|\{ | = |[|│┃]")
+"""Matches a command or TOML, which the user may copy, and a row of a drawing."""
 
 
 def printable(text: str, limit: int = 400) -> str:
@@ -65,6 +70,21 @@ def wrap_words(text: str, width: int, prefix: str = "", indent: str = "") -> lis
     return textwrap.wrap(
         text, width, initial_indent=prefix, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
+
+
+def fit_to_terminal(text: str, stream: TextIO) -> str:
+    """Break long lines between words, because a terminal would break them anywhere. A pipe gets whole lines to grep."""
+    if not stream.isatty():
+        return text
+    width = shutil.get_terminal_size().columns
+    lines = []
+    for line in text.split("\n"):
+        if len(line) <= width or UNBREAKABLE_LINE.search(line):
+            lines.append(line)
+            continue
+        gap = line.rfind("  ", 0, width // 2)  # The rest of the line goes below its last column.
+        lines += wrap_words(line, width, indent=" " * (max(gap, 0) + 2))
+    return "\n".join(lines)
 
 
 def as_sentence(text: str) -> str:

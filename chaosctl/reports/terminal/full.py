@@ -87,7 +87,7 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
 
 def render_headline(run: StoredRun, console: Console) -> None:
     """Print the verdict alone, on one line."""
-    console.print(headline(summary_of(run), symbols_for(console.encoding)), soft_wrap=True)
+    console.print(headline(summary_of(run), symbols_for(console.encoding)), soft_wrap=not console.is_terminal)
 
 
 # The opening.

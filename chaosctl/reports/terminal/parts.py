@@ -47,7 +47,7 @@ def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
     """Return the verdict with the `name` of its run. It is red only if it is unexpected, as even a pass may be."""
     styled_as = summary.verdict if summary.is_expected else summary.tone
     style = verdict_style(styled_as, is_expected=summary.is_expected)
-    text = Text(overflow="ignore")
+    text = Text()
     text.append(f"{symbols.verdicts.get(summary.verdict, '!')} {summary.label}", style=style)
     text.append(f"  {name or summary.name}", style="bold")
     if summary.tone != "pass":
@@ -64,10 +64,8 @@ def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = 
     tested = f"    {summary.tested}"
     if first.cell_len + len(tested) <= width:
         yield first.append(tested)
-    elif first.cell_len <= width:
-        yield Group(first, paragraph_of(summary.tested, width))
     else:
-        yield Group(*first.divide([first.plain.rfind("  ")]), paragraph_of(summary.tested, width))
+        yield Group(first, paragraph_of(summary.tested, width))
     yield ""
     if summary.verdict == "fail":  # After any other verdict, the list of facts tells the same.
         yield Group(paragraph_of(summary.sentence, width), "")
