@@ -30,6 +30,7 @@ def test_a_duplicate_delivery_is_told_once(simulated):
     order = ["n2 crashed before sending delivered, so n1 retried", "✗ consistency", "How it failed", "Checks:", "Next"]
     assert sorted(order, key=text.index) == order
     assert len(text.splitlines()) <= 55
+    assert re.search(r"a1 on n2 +100 +110 +120 +✗ \+10", text), "the file transfers 10 to an account with 100"
     for name in run.verdict.violated:
         assert len(re.findall(rf" {name}\b", text)) == 1
         assert f"\n✗ {name}" in report_of(run, show_all=True)

@@ -41,6 +41,9 @@ MAX_FACTS = 7
 LAST_FACTS = 2
 """How many of the shown facts are taken from the end of a longer list, because the end shows the outcome."""
 
+MAX_TRANSCRIPT_NS = 500 * NS_PER_MS
+"""The suggested transcript goes back this far to include a cited event. Under load, a longer one is unreadable."""
+
 
 class Explanation(msgspec.Struct, frozen=True):
     """The report of a failed or unknown check."""
@@ -202,6 +205,9 @@ def _next_command(run: StoredRun, check: CheckResult) -> str:
     for call in calls_of(run.recording):
         if any(row.index in cited for row in call.rows):
             starts_ns.append(call.invoked.time)
+    for fact in check.evidence:  # Of two commits, for example, the first one belongs to the incident too.
+        if fact.events and fact.time_ns and last.time_ns - fact.time_ns <= MAX_TRANSCRIPT_NS:
+            starts_ns.append(fact.time_ns)
     return _transcript_command(run, min(starts_ns, default=last.time_ns), last.time_ns)
 
 

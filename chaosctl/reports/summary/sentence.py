@@ -55,28 +55,34 @@ def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
         outcome = _finding_clause(recording, name, checks[name].why)
         if cut := fatal_last_power_cut(recording):
             return f"{abbreviate(list(cut.nodes))} lost power after the final reads, and then {outcome}"
-    if not Phases.of(recording).faults:
+    may_lose_messages = recording.info.setup.is_lossy or recording.info.setup.is_counterexample
+    if not Phases.of(recording).faults and not may_lose_messages:
         return f"without any fault, {outcome}"
     return _lead_up(run, harm, diagram, _seen_ns(checks[name], harm)) + outcome
 
 
 def _lead_up(run: StoredRun, harm: FoundHarm | None, diagram: Diagram | None, seen_ns: int) -> str:
-    """Return the words before the outcome of a failure, such as "n2 crashed, so ". They are "" if no fault is known."""
-    recording = run.recording
-    if causes := _causes_of(run, harm):
-        opening = _faults_clause(recording, causes)
-        # An election that comes after the end of a fault may have another cause.
-        failover = _failover(recording, causes, until_ns=min(seen_ns, causes[-1].end_ns))
-        reaction = failover or _retry(diagram, causes[-1], seen_ns)
-        return f"{opening}, so {reaction}, and " if reaction else f"{opening}, so "
+    """Return the words before the outcome of a failure, such as "n2 crashed, so ". They are "" if no fault is known.
 
-    blame = blame_of(run)
-    faults = sorted([*blame.causes, *blame.earlier], key=attrgetter("start_ns"))
-    if earlier := [fault for fault in faults if fault.start_ns <= seen_ns]:
-        opening = _faults_clause(recording, earlier)
-        reaction = _failover(recording, earlier, seen_ns) or _retry(diagram, earlier[-1], seen_ns)
-        return f"{opening}, then {reaction}, and " if reaction else f"{opening}, and then "
-    return ""
+    Without `harm`, the outcome is a broken rule, which itself tells how the system reacted.
+    """
+    recording = run.recording
+    faults = _causes_of(run, harm)
+    link, last_link, until_ns = "so", "so", seen_ns
+    if faults:  # What happens after the end of the cause, or after the next fault, may have another cause.
+        later_ns = [each.start_ns for each in Phases.of(recording).faults if each.start_ns > faults[-1].start_ns]
+        until_ns = min(seen_ns, faults[-1].end_ns, *later_ns)
+    else:
+        faults = _faults_before(run, seen_ns)
+        link, last_link = "then", "and then"
+    if not faults:
+        return ""
+
+    opening = _faults_clause(recording, faults)
+    reaction = _failover(recording, faults, until_ns) or _retry(diagram, faults[-1], seen_ns)
+    if reaction and harm:
+        return f"{opening}, {link} {reaction}, and "
+    return f"{opening}, {last_link} "
 
 
 def _story_without_finding(run: StoredRun) -> str:
@@ -104,15 +110,27 @@ def _causes_of(run: StoredRun, harm: FoundHarm | None) -> Sequence[FaultPeriod]:
     return [fault for fault in causes if any(fault in suspects.faults for suspects in harm.causes)]
 
 
-def _faults_clause(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
-    """Describe a few faults in their order. Of many, describe those that stop a node if these are few."""
+def _faults_before(run: StoredRun, time_ns: int) -> list[FaultPeriod]:
+    blame = blame_of(run)
+    faults = sorted([*blame.causes, *blame.earlier], key=attrgetter("start_ns"))
+    return [fault for fault in faults if fault.start_ns <= time_ns]
+
+
+def _told_faults(faults: Sequence[FaultPeriod]) -> Sequence[FaultPeriod]:
+    """Return the faults that get a clause: all of a few, and of many those that stop a node, if these are few."""
     if len(faults) <= MAX_TOLD_FAULTS:
-        return _describe_all(recording, faults)
+        return faults
     stops = [fault for fault in faults if fault.row.fault.stops_node_as]
-    if 0 < len(stops) < MAX_TOLD_FAULTS:
-        others = [fault for fault in faults if not fault.row.fault.stops_node_as]
-        return f"amid {len(others)} other faults ({_kinds(others)}), {_describe_all(recording, stops)}"
-    return f"{len(faults)} faults were injected ({_kinds(faults)})"
+    return stops if len(stops) < MAX_TOLD_FAULTS else ()
+
+
+def _faults_clause(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
+    told = _told_faults(faults)
+    if not told:
+        return f"{len(faults)} faults were injected ({_kinds(faults)})"
+    if others := [fault for fault in faults if fault not in told]:
+        return f"amid {len(others)} other faults ({_kinds(others)}), {_describe_all(recording, told)}"
+    return _describe_all(recording, told)
 
 
 def _kinds(faults: Sequence[FaultPeriod]) -> str:
@@ -143,9 +161,9 @@ def _describe(recording: Recording, fault: FaultPeriod) -> str:
 
 
 def _failover(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> str:
-    """Return who replaced the leader between the start of the last fault and `until_ns`, or "" if no node did."""
+    """Return who replaced the leader between the last fault that is told and `until_ns`, or "" if no node did."""
     terms = terms_of(recording)
-    since_ns = faults[-1].start_ns
+    since_ns = (_told_faults(faults) or faults)[-1].start_ns
     older = [term for term in terms if term.start_ns <= since_ns]
     if not older:
         return ""
@@ -153,10 +171,10 @@ def _failover(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int
     for term in terms:
         if term.node == leader or term.is_empty or not since_ns < term.start_ns <= until_ns:
             continue
-        lasting_ns = term.start_ns + to_ns(MIN_OVERLAP_S)
-        overlaps = overlaps_of(recording, only_running=True)
-        if any(each.start_ns == term.start_ns and lasting_ns <= each.end_ns for each in overlaps):
-            return f"{term.node} became a second leader"
+        for start_ns, end_ns, nodes in overlaps_of(recording, only_running=True):
+            is_lasting = end_ns - start_ns >= to_ns(MIN_OVERLAP_S)
+            if is_lasting and term.start_ns <= start_ns <= until_ns and {leader, term.node} <= set(nodes):
+                return f"{leader} and {term.node} were both leaders"
         return f"{term.node} took over"
     return ""
 
@@ -194,11 +212,11 @@ def _seen_ns(check: CheckResult, harm: FoundHarm | None) -> int:
 
 
 def _damage_clause(damage: Damage) -> str:
-    """Return "1 transfer was applied twice", or "2 final reads ended with a wrong sum"."""
-    verb = "was" if damage.amount == 1 else "were"
+    """Return "1 transfer was applied twice", or "2 final reads had a wrong sum"."""
+    predicate = f"was {damage.effect}" if damage.amount == 1 else f"were {damage.effect}"
     if damage.effect.startswith("with "):
-        verb = "ended"
-    return replace(damage, effect=f"{verb} {damage.effect}", out_of=None).text
+        predicate = damage.effect.replace("with", "had", 1)
+    return replace(damage, effect=predicate, out_of=None).text
 
 
 def _finding_clause(recording: Recording, name: str, why: str) -> str:

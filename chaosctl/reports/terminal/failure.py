@@ -67,7 +67,7 @@ def _how_it_failed(summary: Summary, symbols: Symbols, width: int) -> Iterator[R
 
 
 def _checks(summary: Summary, main: Explanation, symbols: Symbols, width: int) -> Iterator[Text]:
-    """Yield an entry for each incident, and for each check that is unknown."""
+    """Yield an entry for each incident, and one that names the checks which are unknown."""
     groups = check_groups(summary.run)
     yield parts.title(_checks_title(summary, groups), width)
 
@@ -77,9 +77,8 @@ def _checks(summary: Summary, main: Explanation, symbols: Symbols, width: int) -
         first, *others = [text for text in (*texts, group.also_failed) if text] or [""]
         rows.append(SummaryRow(printable(group.name), first, result=Verdict.FAIL))
         rows += [SummaryRow("", text) for text in others]
-    for line in check_lines(summary.run):
-        if line.result == Verdict.UNKNOWN:
-            rows.append(SummaryRow(line.name, line.text, result=line.result))
+    if unknown := [line.name for line in check_lines(summary.run) if line.result == Verdict.UNKNOWN]:
+        rows.append(SummaryRow("unknown", ", ".join(unknown), result=Verdict.UNKNOWN))
     yield from parts.named_rows(rows, symbols, width, is_expected=summary.is_expected)
 
 
@@ -95,7 +94,11 @@ def _checks_title(summary: Summary, groups: list[CheckGroup]) -> str:
 def _main_texts(summary: Summary, main: Explanation) -> list[str]:
     """Return the rule of the first check and how it was broken, with the evidence that no diagram can show."""
     evidence = list(dict.fromkeys(main.check.evidence))  # Several anomalies may cite the same transactions.
-    if summary.failure_diagram and not main.check.cycle:
+    if cycle := main.check.cycle:  # What follows the edges of the cycle is about further anomalies.
+        edges = tuple(step.why for step in cycle.steps)
+        numbers = [number for number, piece in enumerate(evidence, 1) if piece.text.endswith(edges)]
+        evidence = evidence[: max(numbers, default=None)]
+    elif summary.failure_diagram:
         evidence = [piece for piece in evidence if not (piece.operations or piece.events or piece.faults)]
     return [first_paragraph(describe_check(main.name)), main.why, *fact_texts(evidence)]
 

@@ -65,7 +65,7 @@ def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = 
     if first.cell_len + len(tested) <= width:
         yield first.append(tested)
     else:
-        yield Group(first, paragraph_of(summary.tested, width))
+        yield Group(first, paragraph_of(summary.tested.replace("seed ", "seed\N{NO-BREAK SPACE}"), width))
     yield ""
     if summary.verdict == "fail":  # After any other verdict, the list of facts tells the same.
         yield Group(paragraph_of(summary.sentence, width), "")
