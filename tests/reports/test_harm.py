@@ -88,6 +88,27 @@ def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, wri
     assert (sentence in reasons(run)) if sentence else ("lost" not in reasons(run))
 
 
+@pytest.mark.parametrize("workload", ["key-value", "g-set", "g-counter"])
+@pytest.mark.parametrize(("leaders", "is_lost"), [(["n1"], False), (["n2"], True), (["n1", "n2"], True), ([], True)])
+def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(judged, workload, leaders, is_lost):
+    builder = service(workload, leader_event="became_leader")
+    for term, node in enumerate(leaders, 1):
+        builder.event(term, node, "became_leader", term=term)
+    if workload == "key-value":
+        history(builder, "100 n1 w1; 200 n1 w2; end n1 r2; end n2 r1")
+    else:
+        builder.call(100, 5, node="n1", f="add", value=1)
+        for node, value in zip(NODES, ([1], []) if workload == "g-set" else (1, 0), strict=True):
+            builder.call(FINAL_MS, 5, node=node, f="read", value=value, final=True)
+
+    run = judged(builder, {"key-value": "linearizable", "g-set": "set-full", "g-counter": "counter-sums"}[workload])
+    consistency = summary_of(run).consistency
+    effect = "lost" if is_lost else "on the leader, but missing on n2"
+    assert consistency.result == "fail"
+    assert consistency.value.removeprefix("at least ").startswith(f"1 acknowledged write {effect}")
+    assert run.metrics.find("lost-writes").value == int(is_lost)
+
+
 def test_a_message_that_came_twice_is_the_first_answer(judged):
     builder = service("queue").call(100, 5, f="enqueue", value=1)
     for at_ms, value in [(200, 1), (300, 1), (400, None)]:

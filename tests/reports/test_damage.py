@@ -1,0 +1,90 @@
+"""A report states the damage that happened, with its true amount, and no other."""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.reports.details.harms import data_comparison, found_harms
+from chaosctl.reports.summary.summary import summary_of
+from tests.conftest import EXPERIMENTS, text_of
+from tests.reports.recount import Recount
+
+IN_CI = ["outbox/no-dedup", "outbox/mark-first", "tcc/no-suspension", "two-phase-commit/no-retry", "paxos/learner-any"]
+
+WITHOUT_DAMAGE = ["paxos/learner-any", "leader-workers/manual-auto", "raft-election/vote-counter"]
+
+DUPLICATES = """
+duration = "1s"
+system = { pattern = "outbox", nodes = 2, broken = "no-dedup", options = { accounts = 4 } }
+faults = [{ kind = "duplicate", message = "deliver", probability = "100%", at = "100ms", duration = "400ms" }]
+workload.script = [
+  { at = "200ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 50 } },
+  { at = "300ms", node = "n1", f = "transfer", value = { from = "a2", to = "a3", amount = 7 } },
+  { at = "800ms", node = "n2", f = "transfer", value = { from = "a1", to = "a0", amount = 180 } },
+]
+"""
+
+
+def expected_failures():
+    """Yield the experiments that must fail on a built-in pattern. Each broken variant has one."""
+    for name in sorted(EXPERIMENTS):
+        text = text_of(name)
+        if 'verdict = "fail"' in text:
+            system = tomllib.loads(text)["system"]
+            if "pattern" in system and system.get("options", {}).keys().isdisjoint({"backend", "broker"}):
+                yield pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
+
+
+def stored(run):
+    return StoredRun(Path(), {}, run.finished.recording, run.finished.verdict, run.finished.metrics)
+
+
+@pytest.mark.parametrize("experiment", list(expected_failures()))
+def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
+    run = stored(simulate(experiment))
+    recount = Recount(run.recording)
+    harms = found_harms(run)
+    if experiment in WITHOUT_DAMAGE:
+        assert [harm.text for harm in harms] == ["a rule of the protocol was broken, but no data was damaged"]
+        return
+
+    assert any(harm.check for harm in harms)
+    for harm in harms:
+        amounts = recount.amounts(harm.damage)
+        if harm.damage.is_lower_bound:
+            assert 0 < harm.damage.amount <= max(amounts), harm.text
+        else:
+            assert harm.damage.amount in amounts, harm.text
+
+    if "conservation" in run.verdict.violated:
+        *accounts, total = data_comparison(run).rows
+        assert sum(row.expected for row in accounts) == total.expected == total.start
+        assert sum(row.found for row in accounts) == total.found == sum(recount.balances().values())
+
+
+@pytest.mark.thorough
+def test_money_that_a_duplicate_created_can_be_spent_without_an_overdraft(simulate):
+    run = stored(simulate(DUPLICATES))
+    assert [harm.text for harm in found_harms(run)] == ["57 units of money created", "2 of 3 transfers applied twice"]
+    assert {row.name: row.difference for row in data_comparison(run).rows if row.is_wrong} == {
+        "a1 on n2": 50,
+        "a3 on n2": 7,
+        "total": 57,
+    }
+    assert {run.verdict.checks[name].incident.text for name in run.verdict.violated} == {"transfer c1-1"}
+
+
+@pytest.mark.thorough
+def test_expected_damage_has_no_tick_but_its_absence_has_one(simulate):
+    thresholds = 'expect.thresholds=["stale-reads >= 1%", "lost-writes <= 0"]'
+    rows = summary_of(stored(simulate("primary-backup/reads-alone", overrides=[thresholds]))).rows
+    marks = {row.name: row.result for row in rows}
+    assert (marks["stale-reads"], marks["lost-writes"]) == ("", "pass")
+
+
+@pytest.mark.thorough
+def test_marking_a_message_first_does_no_damage_without_a_fault(simulate):
+    run = simulate("outbox/mark-first", overrides=["faults=[]", "system.options.reconcile=100ms"])
+    assert run.verdict == "pass", run.why
