@@ -64,6 +64,17 @@ class Recount:
         ]
         return sum(each in patterns for each in applied)
 
+    def partial_transfers(self):
+        if self.recording.info.load.is_scripted:
+            return self.transfers_applied((1, 0), (0, 1))
+        # Under load, transfers share their accounts, so only the nodes' commits tell them apart.
+        committed = {(event.node, event.gid) for event in self.events("committed")}
+        totals = Counter()
+        for event in self.events("prepared"):
+            if (event.node, event.gid) in committed:
+                totals[event.gid] += sum(event.effects.values())
+        return sum(total != 0 for total in totals.values())
+
     def reserved(self):
         last_lists = {event.node: event.accounts for event in self.events("frozen")}
         return sum(sum(accounts.values()) for accounts in last_lists.values())
@@ -146,9 +157,10 @@ class Recount:
     def has_no_valid_order(self):
         """Try all orders of a few operations on registers."""
         required = [call for call in self.ok("read", "write", "cas") if not call.request.final]
-        assert len(required) <= 7
-        assert all(call.outcome != "info" or call.f == "read" for call in self.calls)
-        return not any(map(_is_valid, permutations(required)))
+        # A write that timed out has no end, so it can come last, which is as if it had no effect.
+        calls = required + [call for call in self.calls if call.f == "write" and call.outcome == "info"]
+        assert len(calls) <= 7
+        return not any(map(_is_valid, permutations(calls)))
 
     def transactions_on_shared_keys(self):
         keys = [{key for _f, key, _value in call.sent} for call in self.calls if not call.request.final]
@@ -198,7 +210,7 @@ def _is_valid(order):
     for position, call in enumerate(order):
         if any(later.end < call.start for later in order[position:]):
             return False
-        key, value = call.result
+        key, value = call.result if call.f == "read" else call.sent
         expected, new = {"read": (value, value), "write": (values.get(key), value), "cas": value}[call.f]
         if values.get(key) != expected:
             return False
@@ -218,7 +230,7 @@ COUNTS = {
     "unit of money still reserved": Recount.reserved,
     "unit of money released without a reservation": lambda run: -run.reserved(),
     "row still locked": Recount.locked_rows,
-    "transfer partially committed": lambda run: run.transfers_applied((1, 0), (0, 1)),
+    "transfer partially committed": Recount.partial_transfers,
     "transfer applied twice": lambda run: run.transfers_applied((1, 2), (2, 1), (2, 2)),
     "transfer compensated twice": lambda run: run.transfers_applied((-1, 0)),
     "acknowledged request not completed": lambda run: len(run.ok("transfer")) - run.transfers_applied((1, 1)),

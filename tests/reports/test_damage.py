@@ -60,8 +60,10 @@ def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
 
     if "conservation" in run.verdict.violated:
         *accounts, total = data_comparison(run).rows
-        assert sum(row.expected for row in accounts) == total.expected == total.start
-        assert sum(row.found for row in accounts) == total.found == sum(recount.balances().values())
+        assert (total.expected, total.found) == (total.start, sum(recount.balances().values()))
+        if accounts:  # After a disk is wiped, only the total is known.
+            assert sum(row.expected for row in accounts) == total.expected
+            assert sum(row.found for row in accounts) == total.found
 
 
 @pytest.mark.thorough

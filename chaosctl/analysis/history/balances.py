@@ -134,7 +134,7 @@ def commits_by_node(recording: Recording) -> dict[str, list[Commit]]:
     for node, events in group_by_node(events_of(recording, Committed)).items():
         commits[node] = []
         for event in events:
-            effects = transactions[event.gid].branches[node].effects
+            effects = transactions[event.gid].branches[node].effects_of(event)
             commits[node].append(Commit(event, effects or {}, is_known=effects is not None))
     return commits
 

@@ -70,6 +70,14 @@ class Branch(msgspec.Struct):
                 break
         return effects
 
+    def effects_of(self, commit: Committed) -> Effects | None:
+        """Return what one of the branch's commits changed. The branch may have been prepared anew for a second one."""
+        effects = self.effects
+        for event in self.events[: self.events.index(commit)]:
+            if isinstance(event, Prepared):
+                effects = event.effects
+        return effects
+
     def doubts(self) -> Iterator[Doubt]:
         """Yield each time in doubt. There are several if a late request prepares the branch again after its outcome."""
         prepare = None

@@ -29,6 +29,7 @@ from chaosctl.analysis.checks.transactions.damage import (
     damaged_amounts,
     damaged_transfers,
     repeated_transfers,
+    reused_gids,
     transfer_noun,
 )
 from chaosctl.analysis.history.balances import AuditReplay, replays_of
@@ -127,6 +128,10 @@ class SingleEffect:
             commits = branch.events_of_type(Committed)
             if len(commits) > 1:
                 why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
+                if commits[0].gid in reused_gids(recording):
+                    reason = f"{why} But the coordinator lost its disk, and gave that ID to a second transaction."
+                    inconclusive = untested(reason).with_advice(KEEP_DISK_ADVICE)
+                    continue
                 if branch.node not in nodes_with_disk_loss(recording):
                     finding = violated(why, *map(_step_evidence, commits[:2]))
                     return about_transfer(recording, finding, commits[0].gid).with_damage(

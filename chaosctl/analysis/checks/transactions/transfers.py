@@ -165,7 +165,7 @@ def _transfers_of(recording: Recording) -> list[_TransferCommits]:
     commits: defaultdict[str, list[Commit]] = defaultdict(list)
     for branch in branches_of(recording):
         for event in branch.events_of_type(Committed):
-            commits[transfer_id_of(event.gid)].append(Commit(event, branch.effects or {}))
+            commits[transfer_id_of(event.gid)].append(Commit(event, branch.effects_of(event) or {}))
 
     transfers = []
     for gid, transfer_commits in commits.items():
