@@ -118,6 +118,8 @@ def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
     for check in _checks(run):
         if check.result is not Verdict.PASS and check.harm and harm.counted_as in check.harm.counted_as:
             return ""
+        if any(harm.counted_as in damage.counted_as for damage in check.damage):
+            return ""  # The check has failed for a part of this count.
     return "no check failed for that"
 
 

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 import msgspec
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import at_least_one
+from chaosctl.analysis.checks.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.history.event_types.storage import HandedBack
@@ -59,7 +59,7 @@ class HintsDelivered:
                     waits_for=(node, home),
                     needs_ns=_handoff_ns(recording),
                 )
-                return at_least_one(finding, "hinted write", f"never handed off to {home}")
+                return at_least_one(finding, "hinted write", f"never handed off to {home}", MISSED_WRITES)
         why = f"Nodes delivered every write that they had kept for another node by {settled_ns / NS_PER_S:.3f} s."
         return passed(why if hints else "No node had a write of another node to deliver.", hints=len(hints))
 

@@ -109,7 +109,7 @@ class SessionGuarantee:
         read_count = len(results)
         if stale := [each for each in results if each is not None]:
             damage = Damage.of_cases((each.read.call.ended_ns for each in stale), "read", self.damage_text)
-            return stale[0].violation().with_damage(replace(damage, is_lower_bound=True))
+            return stale[0].violation().with_damage(replace(damage, is_lower_bound=True, counted_as=("stale-reads",)))
         if not read_count:
             why = "Nothing was compared: no read came after anything that it had to show."
             return too_few_operations(recording, why)

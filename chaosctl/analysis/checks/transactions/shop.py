@@ -379,7 +379,7 @@ def _find_outdated_levels(recording: Recording, answers: list[Call], expiry_s: f
             why = f"{claim}, but this was not true at any time in the last {expiry_s:g} s."
             drops = [event_evidence(level.event, "had fewer units") for level in levels if level.event.left < units]
             finding = violated(why, operation_evidence(browse.last, claim), *drops[:1], answers=len(answers))
-            finding = at_least_one(finding, "read", f"stale by more than {expiry_s:g} s")
+            finding = at_least_one(finding, "read", f"stale by more than {expiry_s:g} s", ("stale-reads",))
 
             # On a busy machine, the runner records events late, so the true level may have changed at another time.
             # The finding is certain only if it also holds in an interval that is wider by the measured delays.

@@ -160,7 +160,7 @@ class Damage(msgspec.Struct, frozen=True):
     times_ns: tuple[int, ...] = ()
     """When the cases happened, if the run shows that. For a lost write, this is the time of its acknowledgement."""
     counted_as: tuple[CountedHarm, ...] = ()
-    """The counts that include this damage. If one is above 0, reports give that count instead."""
+    """The counts that include this damage. If the check forbids one that is above 0, reports give it instead."""
 
     @classmethod
     def of_cases(
