@@ -117,9 +117,7 @@ class Recount:
                 since = source.end if source else -1
                 return {call.start for call in earlier if call.sent[0] == read.result[0] and call.start > since}
             case "txn":
-                appends = {(key, value) for call in earlier for f, key, value in call.sent if f == "append"}
-                lists = [(key, values or []) for f, key, values in read.result if f == "r"]
-                return {each for each in appends for key, values in lists if each[0] == key and each[1] not in values}
+                return _missed_appends(read, earlier)
             case "balance":
                 return {call.start for call in earlier if call.result["place"] > read.result["place"]}
             case "audit":
@@ -203,6 +201,19 @@ class Recount:
         crashed = {node for row in self.recording.faults if row.kind == "crash" for node in row.targets}
         monitors = set(self.recording.info.nodes) - crashed
         return sum(bool(monitors - {e.node for e in self.events("suspected") if e.of == node}) for node in crashed)
+
+
+def _missed_appends(read, earlier):
+    appended = defaultdict(set)
+    for call in earlier:
+        for f, key, value in call.sent:
+            if f == "append":
+                appended[key].add(value)
+    missed = set()
+    for f, key, values in read.result:
+        if f == "r":
+            missed |= {(key, value) for value in appended[key].difference(values or [])}
+    return missed
 
 
 def _is_valid(order):

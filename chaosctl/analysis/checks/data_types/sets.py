@@ -226,12 +226,7 @@ def _judge_final_reads(recording: Recording, known: _Known, reads: list[Call], f
         story, evidence = _explain_missing(recording, example, reads, finals_without_it)
         total = _missing_text(example.noun, known=len(known), lost=len(lost), undone=len(undone))
         finding = violated(f"{total} {story}", *evidence, **counts)
-        finding = replace(finding, tells_loss=bool(lost)).with_damage(
-            missing_at_end((each.add.ended_ns for each in lost), example.noun),
-            Damage.of_cases(
-                (each.since_ns for each in undone), f"unacknowledged {example.noun}", "read, but missing later"
-            ),
-        )
+        finding = replace(finding, tells_loss=bool(lost)).with_damage(*_damage_of(example.noun, lost, undone))
         return overdue_in_final_read(recording, finals_without_it[-1], example.since_ns, finding)
     if unread := unread_nodes(recording, finals):
         return too_few_final_reads(recording, why_unread(unread), **counts)
@@ -268,6 +263,11 @@ def _staleness_counts(known: _Known, reads: list[Call]) -> dict[str, int]:
 
 
 # The report of a missing element.
+
+
+def _damage_of(noun: str, lost: list[_KnownElement], undone: list[_KnownElement]) -> Iterator[Damage]:
+    yield missing_at_end((each.add.ended_ns for each in lost), noun)
+    yield Damage.of_cases((each.since_ns for each in undone), f"unacknowledged {noun}", "read, but missing later")
 
 
 def _missing_text(noun: str, *, known: int, lost: int, undone: int) -> str:

@@ -134,8 +134,7 @@ class AcknowledgedMessages:
                 waits_for={message.consumer for message in lost},
                 **counts,
             )
-            times_ns = (message.acknowledgement.time for message in lost)
-            damage = Damage.of_cases(times_ns, "acknowledged message", "lost", counted_as=MISSING_WRITES)
+            damage = Damage.of_cases(_acknowledged_ns(lost), "acknowledged message", "lost", counted_as=MISSING_WRITES)
             return replace(finding, tells_loss=True).with_damage(damage)
 
         why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
@@ -149,8 +148,9 @@ class AcknowledgedMessages:
             if message.processed_ns is not None:
                 since_ns = max(since_ns, message.processed_ns)
         finding = overdue(why, since_ns=since_ns, waits_for={message.consumer for message in waiting}, **counts)
-        times_ns = (message.acknowledgement.time for message in waiting)
-        return finding.with_damage(Damage.of_cases(times_ns, "acknowledged message", "never delivered"))
+        return finding.with_damage(
+            Damage.of_cases(_acknowledged_ns(waiting), "acknowledged message", "never delivered")
+        )
 
 
 def _held_message_advice(recording: Recording) -> str:
@@ -202,6 +202,10 @@ def _report_stuck_message(
     evidence = event_evidence(event, evidence_text)
     finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
     return untested_if_disk_lost(recording, about_transfer(recording, finding, event.message))
+
+
+def _acknowledged_ns(messages: list[AcknowledgedMessage]) -> list[int]:
+    return [message.acknowledgement.time for message in messages]
 
 
 def _loss_evidence(message: AcknowledgedMessage) -> Evidence:

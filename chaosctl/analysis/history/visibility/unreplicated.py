@@ -19,29 +19,24 @@ from chaosctl.analysis.history.visibility.accesses import Read, Visibility, Writ
 def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:
     """Move the lost writes that the only leader still has to `unreplicated`."""
     finals = [read for read in visibility.reads if read.call.invoked.final]
-    leader = _only_leader(recording, finals) if visibility.lost and finals else None
+    if not visibility.lost or not finals:
+        return visibility
+    leader = _only_leader(recording, finals)
     if leader is None:
         return visibility
 
-    leader_reads = [read for read in visibility.reads if read.call.node == leader]
     leader_finals = [read for read in finals if read.call.node == leader]
-    if visibility.is_guess:  # A sum shows no single write, so it must lack none.
-        whole_keys = {read.key for read in leader_finals} - {read.key for read in leader_finals if read.missed}
-        returned, replaced = {write for write in visibility.lost if write.key in whole_keys}, set()
+    if visibility.is_guess:
+        kept = shown = _in_whole_sums(leader_finals, visibility.lost)
     else:
-        returned = _returned_by(leader_finals, visibility.lost)
-        # A register returns only its newest value, which stands for the older writes unless the leader ever missed one.
-        read_keys = {read.key for read in leader_finals} if visibility.reads_whole_keys else set()
-        replaced = {write for write in _missed_by(finals) - _missed_by(leader_reads) if write.key in read_keys}
-
-    kept = visibility.lost & (returned | replaced)
-    kept_keys = {write.key for write in kept}
+        shown = _returned_by(leader_finals, visibility.lost)
+        kept = shown | _never_missed_on(leader, visibility, finals)
     return replace(
         visibility,
         lost=visibility.lost - kept,
         unreplicated=kept,
-        lagging_nodes={read.call.node for read in finals if read.missed and read.key in kept_keys} - {leader},
-        is_exact=visibility.is_exact and kept == returned,  # A newer value may hide a loss.
+        lagging_nodes=_nodes_behind(finals, kept) - {leader},
+        is_exact=visibility.is_exact and kept == shown,  # A newer value may hide a loss.
     )
 
 
@@ -63,6 +58,30 @@ def _returned_by(reads: list[Read], writes: set[Write]) -> set[Write]:
     for read in reads:
         values_by_key[read.key] |= hashable_set(read.values)
     return {write for write in writes - _missed_by(reads) if write.value in values_by_key[write.key]}
+
+
+def _in_whole_sums(reads: list[Read], writes: set[Write]) -> set[Write]:
+    """Return the increments of the counters whose sums lack nothing. A sum cannot show a single increment."""
+    whole_keys = {read.key for read in reads} - {write.key for write in _missed_by(reads)}
+    return {write for write in writes if write.key in whole_keys}
+
+
+def _never_missed_on(leader: str, visibility: Visibility, finals: list[Read]) -> set[Write]:
+    """Return the lost writes that final reads missed, but no read at the leader ever did.
+
+    A register returns only its newest value, which stands for the writes that it has replaced.
+    """
+    if not visibility.reads_whole_keys:
+        return set()
+    leader_reads = [read for read in visibility.reads if read.call.node == leader]
+    read_keys = {read.key for read in leader_reads if read.call.invoked.final}
+    missed_elsewhere = _missed_by(finals) - _missed_by(leader_reads)
+    return {write for write in visibility.lost & missed_elsewhere if write.key in read_keys}
+
+
+def _nodes_behind(finals: list[Read], writes: set[Write]) -> set[str]:
+    keys = {write.key for write in writes}
+    return {read.call.node for read in finals if read.missed and read.key in keys}
 
 
 def _missed_by(reads: list[Read]) -> set[Write]:
