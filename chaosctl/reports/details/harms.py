@@ -18,7 +18,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import describe_check
-from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Damage, DataComparison, Rank, Verdict
+from chaosctl.analysis.history.files.findings import CheckResult, ComparedData, CountedHarm, Damage, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
@@ -81,7 +81,7 @@ def damage_times_ns(run: StoredRun) -> dict[str, tuple[int, ...]]:
     return {harm.text: harm.damage.times_ns for harm in found_harms(run) if harm.damage and harm.damage.times_ns}
 
 
-def data_comparison(run: StoredRun) -> DataComparison | None:
+def data_comparison(run: StoredRun) -> ComparedData | None:
     """Return the expected and the found data of the most important failed check that has any."""
     return next((check.comparison for check in failed_checks(run).values() if check.comparison), None)
 

@@ -200,7 +200,7 @@ class Incident(msgspec.Struct, frozen=True):
 
 
 class ComparedValue(msgspec.Struct, frozen=True):
-    """One row of a `DataComparison`. Amounts are numbers, and other values are text, such as "3 or 4"."""
+    """One row of a `ComparedData`. Amounts are numbers, and other values are text, such as "3 or 4"."""
 
     name: str
     """What was compared, such as "a1 on n2"."""
@@ -221,7 +221,7 @@ class ComparedValue(msgspec.Struct, frozen=True):
         return None
 
 
-class DataComparison(msgspec.Struct, frozen=True):
+class ComparedData(msgspec.Struct, frozen=True):
     """The data that a check expected and found, as a table of a few rows with a title such as "Final balances"."""
 
     title: str
@@ -270,7 +270,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     """What this finding has damaged. It is empty if only a rule of the protocol was broken, or progress is missing."""
     incident: Incident | None = None
     """What `why` and the evidence are about, if that has an ID."""
-    comparison: DataComparison | None = None
+    comparison: ComparedData | None = None
     """The expected and the found data, if the finding has such values."""
     harm: Harm | None = None
     """What a pass of this check rules out, if the check declares that."""
@@ -293,7 +293,7 @@ class CheckResult(msgspec.Struct, frozen=True):
 
     def with_comparison(self, title: str, *rows: ComparedValue) -> "CheckResult":
         """Return this finding with a table of the expected and the found data."""
-        return msgspec.structs.replace(self, comparison=DataComparison(title, rows))
+        return msgspec.structs.replace(self, comparison=ComparedData(title, rows))
 
     def with_advice(self, advice: str) -> "CheckResult":
         """Return this result with advice at the end of `why`, such as the setting that would decide the check."""
