@@ -167,8 +167,17 @@ def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has
 
 @pytest.mark.thorough
 @pytest.mark.processes
+def test_the_crash_points_of_a_node_that_may_lose_data_check_only_its_progress(run_for):
+    _result, runs = run_for("--set expect.promise=saves-at-stop", has_seccomp=True)
+    default, survey, *_ = runs.plans
+    assert "linearizable" in default.experiment.expect.checks
+    assert list(survey.experiment.expect.checks) == ["progress"]
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
 def test_a_cluster_that_promises_no_durability_gets_no_crash_points(run_for):
-    result, runs = run_for("--set expect.promise=no-durability", has_seccomp=True)
+    result, runs = run_for("--set expect.promise=no-durability --set system.nodes=3", has_seccomp=True)
     assert len(runs.plans) == 1
     assert "Not tried: crash points (the file says promise" in result.stdout
 
