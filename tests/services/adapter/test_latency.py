@@ -18,7 +18,7 @@ MAX_OVERHEAD_MS = 5
 """The way from a client to the server is chaosctl's own work, and is left out."""
 
 SLOW_SERVER = """
-import http.server, sys, time
+import http.server, socketserver, sys, time
 
 class Register(http.server.BaseHTTPRequestHandler):
     value = b""
@@ -31,6 +31,7 @@ class Register(http.server.BaseHTTPRequestHandler):
         Register.value = self.rfile.read(int(self.headers["Content-Length"]))
         self.do_GET()
 
+http.server.HTTPServer.server_bind = socketserver.TCPServer.server_bind  # No reverse DNS lookup.
 http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Register).serve_forever()
 """
 

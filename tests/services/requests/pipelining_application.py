@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import TCPServer
 
 TLS_CLIENT_HELLO = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"
 
@@ -86,4 +87,5 @@ if ROLE == "bank":
     listener = socket.create_server("bank.socket", family=socket.AF_UNIX)
     threading.Thread(target=accept_and_keep_connections, args=(listener,), daemon=True).start()
     own_connection = connect_to_unix_socket()  # A program that talks to itself bypasses nothing.
+ThreadingHTTPServer.server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which is slow on some Macs.
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()

@@ -6,6 +6,7 @@ from contextlib import contextmanager, suppress
 from email.message import Message
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 from typing import NamedTuple
 
 from chaosctl.services.adapter.driver import Instructions, ProgramRecipe, SystemDriver
@@ -110,8 +111,12 @@ class RawHandler(Handler):
 @contextmanager
 def serve(handler=Handler, server_class=ThreadingHTTPServer, tls=None):
     """Run a server on a free port, and yield its `FakeService`."""
-    with server_class(("127.0.0.1", 0), handler) as server:
-        server.service = FakeService(server.server_port)
+
+    class Server(server_class):
+        server_bind = TCPServer.server_bind  # Skips a reverse DNS lookup, which is slow on some Macs.
+
+    with Server(("127.0.0.1", 0), handler) as server:
+        server.service = FakeService(server.server_address[1])
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(POLL_S,), daemon=True).start()
