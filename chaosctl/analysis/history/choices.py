@@ -10,6 +10,8 @@ from chaosctl.analysis.history.event_types.consensus import Accepted, Ballot
 from chaosctl.analysis.history.events import events_of, json_key
 from chaosctl.analysis.history.membership import is_certain_quorum
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.faults.row import FaultRow
+from chaosctl.support.units import NS_PER_S
 
 SINGLE_DECREE_WORKLOAD = "consensus"
 """The workload with only one slot. Every answer in it is the chosen value, or null if the node knows none."""
@@ -33,6 +35,13 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
     for quorum in sorted(choosing_quorums(recording), key=lambda quorum: quorum[-1].time):
         by_value.setdefault(json_key(quorum[0].value), quorum)
     return list(by_value.values())
+
+
+def advice_for_open_decision(row: FaultRow) -> str:
+    """Return how to aim a fault that began too late at the decision, without a full stop."""
+    if row.fault.when or row.fault.after:  # Its start may move with the proposals.
+        return "To aim at one, start the fault at a fixed time, and set workload.options.start to that time"
+    return f'To aim at one, set workload.options.start = "{row.time / NS_PER_S:g}s"'
 
 
 def was_chosen_before(recording: Recording, time_ns: int) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.choices import was_chosen_before
+from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.event_types.runner import FileDamaged, NoFileDamaged, NotTried
 from chaosctl.analysis.history.events import events_of
@@ -106,7 +106,8 @@ def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
     """Return what was seen of a fault that started but touched nothing, with advice only if its kind has some."""
     start_ns = history.starts[0].time
     if was_chosen_before(recording, start_ns):
-        return "it met no open decision, because the value was chosen before it began"
+        aim = advice_for_open_decision(history.starts[0])
+        return f"it met no open decision, because the value was chosen before it began. {aim}"
     if advice := history.last_row.why or history.fault.advice_for_effect():
         return f"it affected no node and no message. {advice}"
     sent_count = sum(start_ns <= call.invoked.time <= history.last_row.time for call in calls_of(recording))

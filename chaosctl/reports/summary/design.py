@@ -3,12 +3,12 @@
 For example:
 
     No node took over from n1. This standby waits for an operator's command "promote".
-    "partition" met no open decision: the value was chosen before, and nodes answer with it from memory.
+    "partition" met no open decision: the value was chosen before, and nodes return it from memory.
 """
 
 from collections.abc import Iterable, Iterator
 
-from chaosctl.analysis.history.choices import was_chosen_before
+from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
@@ -43,14 +43,21 @@ def why_no_takeover(recording: Recording) -> Iterator[str]:
         return
 
 
-def faults_after_the_decision(recording: Recording) -> Iterator[str]:
-    """Yield a sentence if single-decree Paxos could answer from memory during a fault, which flatters availability."""
+def faults_after_the_decision(recording: Recording) -> list[FaultPeriod]:
+    """Return the faults during which single-decree Paxos could respond from memory, which flatters availability."""
     if recording.info.load.is_scripted:
-        return
-    late = [fault for fault in Phases.of(recording).faults if was_chosen_before(recording, fault.start_ns)]
-    if late:
+        return []
+    return [fault for fault in Phases.of(recording).faults if was_chosen_before(recording, fault.start_ns)]
+
+
+def missed_decision(recording: Recording) -> Iterator[str]:
+    """Yield which faults came after the decision, and how to aim at the first of them."""
+    if late := faults_after_the_decision(recording):
         names = abbreviate(list(dict.fromkeys(f'"{fault.row.name}"' for fault in late)))
-        yield f"{names} met no open decision: the value was chosen before, and nodes answer with it from memory."
+        yield (
+            f"{names} met no open decision: the value was chosen before, and nodes return it from memory. "
+            f"{advice_for_open_decision(late[0].row)}."
+        )
 
 
 def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:

@@ -24,7 +24,7 @@ from chaosctl.reports.details.refusals import refusals_note, undeclared_status_h
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
-from chaosctl.reports.summary.design import faults_after_the_decision, why_no_takeover
+from chaosctl.reports.summary.design import missed_decision, why_no_takeover
 from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.summary.stops import ignored_signals, repeated_steps, short_file_sentences
 from chaosctl.reports.wording.formatting import (
@@ -87,7 +87,7 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
     if not reasons_name_timeouts:
         yield info.timing.timeout_warning
     if verdict.verdict == "pass":
-        yield from faults_after_the_decision(recording)
+        yield from missed_decision(recording)
         yield from single_points_of_failure(recording)
         yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
     yield from repeated_steps(recording)
