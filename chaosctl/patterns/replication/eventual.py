@@ -149,7 +149,7 @@ class HandBack(Message):
     key: str
     state: State
 
-    caption = "hand back {key}"
+    caption = "hand back {key}, timestamp {state.stamp}"
     is_periodic = True
 
 

@@ -71,7 +71,7 @@ class Priorities:
                 return -1  # The evidence comes before all else at distance 0.
             if isinstance(entry.fault, LinkFault):  # The arrows show what it did to messages.
                 return MAX_DISTANCE
-            return 0 if entry.phase == "applied" else 1
+            return 0
         if isinstance(entry, Delivered) and entry.time_ns <= self._excerpt.scope.evidence.seen_ns:
             return self._excerpt.decisive.get(entry.message)
         return self._excerpt.decisive.get(entry) if isinstance(entry, Action) else None

@@ -18,6 +18,7 @@ BUGS = {
     "orders/whole-stock": ["n. sells one, 0 left", "n. sells one, 0 left"],
     "raft-election/no-fence": LATE_WRITE,
     "raft-election/half-quorum": [r"n.,n.>n2 vote yes.*\(not waited for"],
+    "eventual/ties-by-arrival": [r"n3>n1 hand back.*\[1\S* n3", r"n1>n3 hand back.*\[1\S* n1"],
     "ring/no-fence": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n2>n1 gossip"],
     "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],

@@ -177,7 +177,7 @@ class Trail:
         for action in self._past:
             if isinstance(action, TracedMessage):
                 node = action.receiver
-                is_news = not action.lost_because and (self._evidence.is_overdue or not action.is_periodic)
+                is_news = self._may_bring_news(action)
             else:
                 node = action.node
                 is_news = action.row.event in self._logs.notable_event_names
@@ -185,6 +185,13 @@ class Trail:
             if is_news and is_soon and action.thread is None:
                 first_steps.setdefault((node, action.name, action.node in self.cited_nodes), action)
         return list(first_steps.values())[:MAX_RECOVERY_STEPS]
+
+    def _may_bring_news(self, message: TracedMessage) -> bool:
+        if message.lost_because or not self._is_between_nodes(message):
+            return False
+        if message.is_periodic:
+            return self._evidence.is_overdue and message.request is None
+        return True
 
     def _recovery_starts_ns(self) -> dict[str, int]:
         """Return when each node that had to recover could begin to do so."""
