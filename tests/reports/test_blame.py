@@ -3,6 +3,7 @@
 The truth comes from outside the report: we run the experiment again without the fault.
 """
 
+import re
 import tomllib
 
 import pytest
@@ -14,9 +15,9 @@ from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, plan_of, text_of
-from tests.reports.run_files import SERVERS
 
-FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS if not SERVERS.get(name)}
+REAL_SERVER = re.compile('= "(redis|postgresql|mariadb)"')  # Such an experiment cannot be simulated.
+FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS if not REAL_SERVER.search(text_of(name))}
 FAILURES = [name for name, file in FILES.items() if file.get("faults") and file.get("expect", {}).get("violates")]
 
 
