@@ -154,8 +154,11 @@ class StepFaults:
 
         We pause the load first, so that our writes are the first to meet the stall. That matters because etcd 3.4.9
         acknowledged only one batch, and then blocked.
+
+        The last write before the stall matters too. On ext4, the fsync of a new file makes all earlier renames durable,
+        so a program that never syncs its directory loses only that write.
         """
-        await self._load.pause()
+        await self._load.pause(ends_with_write=True)
         leader = self._members.cluster.leaders()[:1]
         stall = self._apply_without_end(disk)
         await self._load.write_then_read(length_ns_of(disk))

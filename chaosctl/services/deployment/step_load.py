@@ -148,10 +148,18 @@ class StepLoad:
             await self._clock.wait_while(lambda: bool(planned.active_count), timeout_ns=pause_ns)
             pause_ns *= 2
 
-    async def pause(self) -> None:
-        """Let no further operations fall due, and wait until the system has done the earlier ones."""
+    async def pause(self, *, ends_with_write: bool = False) -> None:
+        """Let no further operations fall due, and wait until the system has done the earlier ones.
+
+        With `ends_with_write`, one more write comes alone, so that no concurrent or later write can hide its loss.
+        """
         self._clients.open_loop.is_paused = True
         await self._clients.finish_earlier_operations()
+        if ends_with_write and not self._workload.exclusive:  # A lock is held already.
+            writes = self._workload.last_writes(1, self._random)
+            self._send_probes(writes, self._workload.nodes, to_any_node=True)
+            await self._clients.finish_probes()
+            self._workload.set_data_aside(writes)
         await self._clock.sleep(SETTLE_NS)
 
     def resume(self) -> None:
