@@ -32,12 +32,12 @@ def file_call_sentences(run: StoredRun) -> Iterator[str]:
     """Yield the chain of faults and the last file calls, if the step to blame crashed a real program at a point."""
     recording = run.recording
     rows = [fault.row for fault in _step_to_explain(run)[:MAX_CHAIN]]
-    at_points = [row for row in rows if row.fault.file_point and row.point]
+    at_points = {row.point: row for row in rows if row.fault.file_point and row.point}  # The last crash at each.
     if not at_points:
         return
     chain = "; then ".join(fault_clause(row, recording.info.nodes, NO_ROLES) for row in rows)
     yield f"The order of faults: {chain}."
-    for row in at_points:
+    for row in at_points.values():
         if not isinstance(row.fault, Crash):
             continue
         passes = [each for each in events_of(recording, PointReached) if each.time <= row.time]
@@ -57,10 +57,10 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
     recording = run.recording
     if blamed := blame_of(run).causes:
         return step_of(recording, blamed[0]) if recording.info.setup.is_stepwise else blamed[:1]
-    first_by_points: dict[tuple[str, ...], Sequence[FaultPeriod]] = {}
+    first_by_points: dict[frozenset[str], Sequence[FaultPeriod]] = {}
     for step in recorded_steps(recording):
-        if any(fault.row.point for fault in step.faults):
-            first_by_points.setdefault(tuple(fault.row.fault.file_point for fault in step.faults), step.faults)
+        if points := frozenset(fault.row.fault.file_point for fault in step.faults if fault.row.point):
+            first_by_points.setdefault(points, step.faults)
     steps = list(first_by_points.values())
     return steps[0] if len(steps) == 1 else ()
 
@@ -68,7 +68,7 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
 def _last_calls_sentence(reached: PointReached, crash: Crash) -> str:
     """Return a sentence that lists the last file calls of a node, and ends with the crash."""
     phase, file_call, side = split_point(reached.point)
-    if file := torn_file(reached.point):  # "tear log" is our name for a sync that keeps only part of an append.
+    if file := torn_file(reached.point):  # "tear log" is our name for a sync that keeps only part of a write.
         file_call = f"sync {file}"
     kill = "POWER CUT" if crash.disk == POWER_CUT else "KILL"
     calls = [*reached.file_calls, f"{kill} (before {file_call})" if side == "pre" else kill]

@@ -57,12 +57,14 @@ def _when_lost(run: StoredRun) -> str:
     losses = main_losses(recording)
     if not losses or not Phases.of(recording).faults:
         return ""
-    write, _read, faults = losses[0]
+    write, read, faults = losses[0]
     which_write = "it" if len(visibility_of(recording).lost) == 1 else "the first of them"
     if not faults:
         return f"Reads missed {which_write} before any fault."
     if not are_one_cause(recording, faults):
         return ""
-    if faults[-1].start_ns <= write.ended_ns < faults[-1].end_ns:
-        return f"{write.node} acknowledged {which_write} during {faults[-1].row.name}."
-    return f"Reads missed {which_write} after {describe_blamed(faults[-1], recording)}."
+    # A step with several crashes may go on after the read.
+    fault = next((each for each in reversed(faults) if each.start_ns <= read.ended_ns), faults[-1])
+    if fault.start_ns <= write.ended_ns < fault.end_ns:
+        return f"{write.node} acknowledged {which_write} during {fault.row.name}."
+    return f"Reads missed {which_write} after {describe_blamed(fault, recording)}."

@@ -8,6 +8,10 @@ crash at the point A, crash at the point B of the recovery" runs in this order:
 
     arm A, start the compaction, crash at A, arm B, restart, crash at B, restart
 
+A plain crash after a point gives the node a *second start*. It begins a new part of the chain:
+
+    arm A, crash at A, restart  |  wait for the recovery, a few writes, crash, restart
+
 A *clean stop* is a `Crash` with SIGTERM. The crashes of a chain have no timer, so a node stays down until we call
 `Schedule.end`. `Schedule.stop_waiting` disarms a point that was not reached.
 """
@@ -79,19 +83,36 @@ class PointStep:
         self._members = self.recovery.members
         self._clock = self.recovery.clock
         self._journal = self.recovery.journal
+        self._has_missed_point = False
 
     async def run(self) -> None:
         """Apply the faults, and return when all nodes are starting again."""
         nodes = self.schedule.resolve(self.step.fault.target or [])
-        faults = [fault.model_copy(update={"target": nodes}) for fault in self.step.faults]
+        first, *later = FaultStep.of([each.model_copy(update={"target": nodes}) for each in self.step.faults]).parts
+        must_arm_at_once = self.is_first and self.step.fault.file_point
+        await self._run_part(first, nodes, busy_ns=0 if must_arm_at_once else BUSY_NS)
+
+        for part in later:
+            if not await self.recovery.after_fault():  # Another restart could hide that outage.
+                return
+            if not any(self._members.by_name[node].incarnation for node in nodes):
+                return  # No crash has struck in this run, so there is no recovery to test.
+            # Only a few writes, because a compaction could repair what the recovery has damaged.
+            self._send_writes(nodes)
+            await self._clients.finish_probes()
+            if self._has_missed_point:  # Do not wait for it again. But an earlier step may need the second start.
+                await self._run_part(part[:1], nodes)
+                return
+            await self._run_part(part, nodes)
+
+    async def _run_part(self, faults: list[FaultTable], nodes: list[str], busy_ns: int = 0) -> None:
+        """Write for `busy_ns`, apply the faults to their `nodes`, and return when those are starting again."""
         # Clients hold back their dequeues, so that a queue has messages to lose. They do not hold back the release of a
         # lock, because the service would then have nothing to write.
         self._workload.is_holding = not self._workload.exclusive
-        sole_copy = SoleCopy(self.step, self.schedule, self.recovery, self.majority)
+        sole_copy = SoleCopy(FaultStep.of(faults), self.schedule, self.recovery, self.majority)
         await sole_copy.begin(nodes)
-        must_arm_at_once = self.is_first and self.step.fault.file_point
-        if not must_arm_at_once:
-            await self._write_for(BUSY_NS)
+        await self._write_for(busy_ns)
 
         last_crash = await self._run_chain(faults, sole_copy)
 
@@ -114,7 +135,8 @@ class PointStep:
                 planned = await self._stop(crash, stop, last_crash)
             else:
                 planned = await self._crash(crash, action, last_crash)
-            if not planned.occurrence_count:  # The node never reached the point.
+            if not planned.occurrence_count:
+                self._has_missed_point = True
                 break
             last_crash = planned
             sole_copy.saw_crash()
@@ -180,15 +202,19 @@ class PointStep:
         nodes = self._workload.nodes
         end_ns = self._clock.now_ns() + length_ns
         while self._clock.now_ns() < end_ns and not until():
-            live = [node for node in random.sample(nodes, len(nodes)) if self._members.is_live(node)]
-            count = PARALLEL_PROBES - self._clients.pending_probes
-            if live and count > 0:
-                for write, node in zip(self._workload.last_writes(count, random), cycle(live)):
-                    self._clients.send_probe(write, node, to_any_node=True)
+            self._send_writes(random.sample(nodes, len(nodes)))
             await self._clock.sleep(POLL_NS)
             await self._clock.wait_while(
                 lambda: self._clients.pending_probes > 0, timeout_ns=MAX_ROUND_NS, poll_ns=POLL_NS // 5
             )
+
+    def _send_writes(self, nodes: list[str]) -> None:
+        """Send writes to those of the nodes that are up, until `PARALLEL_PROBES` are in flight."""
+        live = list(filter(self._members.is_live, nodes))
+        count = PARALLEL_PROBES - self._clients.pending_probes
+        if live and count > 0:
+            for write, node in zip(self._workload.last_writes(count, self.recovery.random), cycle(live)):
+                self._clients.send_probe(write, node, to_any_node=True)
 
 
 def _crashes_in(chain: list[FaultTable]) -> Iterator[_ChainedCrash]:

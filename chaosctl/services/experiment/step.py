@@ -23,10 +23,15 @@ A crash may also wait for a *point* in the program's file handling, such as just
     crash + clean stop               The node crashes, starts and stops, with no request in between.
 
 The last of these is a chain although it has no point. A crash at a point that stands alone is a chain of one fault.
+
+A wrong recovery often damages a file in a way that only the next start shows. So a chain may go on after its point:
+
+    crash at a point + crash         The node recovers, takes writes, and crashes again, for a *second start*.
 """
 
 from collections.abc import Sequence
 from functools import reduce
+from itertools import pairwise
 from typing import NamedTuple, cast
 
 from chaosctl.experiment.fault_table import FaultTable, When, fault_names
@@ -61,11 +66,27 @@ class FaultStep(NamedTuple):
 
     @property
     def is_chain(self) -> bool:
-        """Whether this step ends with a crash at a point, or with a clean stop right after a restart."""
-        last = self.faults[-1]
-        if self.second and is_clean_stop(last):
+        """Whether this step has a crash at a point, or ends with a clean stop right after a restart."""
+        if any(isinstance(fault, Crash) and fault.file_point and fault.target for fault in self.faults):
+            return True
+        if self.second and is_clean_stop(self.faults[-1]):
             return isinstance(self.fault, Crash) and not self.fault.is_failover()
-        return isinstance(last, Crash) and bool(last.file_point and last.target)
+        return False
+
+    @property
+    def parts(self) -> list[list[FaultTable]]:
+        """Its faults, divided before each crash for a second start. The system must recover between two parts."""
+        parts = [[self.fault]]
+        for previous, fault in pairwise(self.faults):
+            if previous.file_point and not fault.file_point and not is_clean_stop(fault):
+                parts.append([])
+            parts[-1].append(fault)
+        return parts
+
+    @property
+    def main_fault(self) -> FaultTable:
+        """The fault that the others lead up to, or follow up on."""
+        return self.parts[0][-1]
 
     def followed_by(self, fault: Crash | Operator) -> "FaultStep":
         if not self.second:
@@ -74,16 +95,16 @@ class FaultStep(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The name of its last fault, which is also the one that a report blames."""
-        return self.faults[-1].name or ""
+        """The name of its main fault, which is also the one that a report blames."""
+        return self.main_fault.name or ""
 
     @property
     def title(self) -> str:
         """What the progress display calls it."""
-        last = self.faults[-1]
-        if last.when == NEVER:
+        main = self.main_fault
+        if main.when == NEVER:
             return "only writes"
-        return f"{self.name} {describe_point(last.file_point)}" if last.file_point else self.name
+        return f"{self.name} {describe_point(main.file_point)}" if main.file_point else self.name
 
     @property
     def holds_syncs(self) -> bool:
@@ -133,22 +154,22 @@ def steps_of(faults: Sequence[FaultTable]) -> list[FaultStep]:
 
 def _joins(step: FaultStep, fault: Crash | Operator) -> bool:
     """Return whether a fault forms a pair or a chain with the step before it."""
-    if step.followed_by(fault).is_chain:  # This tells only that it would end as a chain does.
+    if step.followed_by(fault).is_chain:  # This tells only that it would have the shape of a chain.
         return _form_chain(step, fault)
     return not step.second and _form_pair(step.fault, fault)
 
 
 def _form_chain(step: FaultStep, fault: Crash | Operator) -> bool:
     """Return whether all faults of the step may stand in a chain that ends with `fault`."""
-    if fault.at is None:
+    if fault.at is None or not isinstance(fault, Crash):
         return False
-    for earlier in step.faults:
-        if not isinstance(earlier, Crash | Operator) or earlier.is_failover():
+    for member in (*step.faults, fault):
+        if not isinstance(member, Crash | Operator) or member.is_failover():
             return False
-        if (earlier.at, earlier.target) != (fault.at, fault.target):
+        if (member.at, member.target) != (fault.at, fault.target):
             return False
         # The only trigger that a fault in a chain may have is a point in the program's file handling.
-        if earlier.when is not None and not FaultStep(earlier).is_chain:
+        if member.when is not None and not FaultStep(member).is_chain:
             return False
     return True
 
