@@ -4,7 +4,7 @@
     rename draft to snapshot:pre         just before it renames that file
     recovery.truncate wal/#.log:post     after a restart and before it is ready, just after it has truncated such a file
     stop.unlink log:pre                  after SIGTERM, just before it removes that file
-    tear log:pre                         just before it syncs an append to "log" that crosses a block boundary
+    tear log:pre                         just before it syncs a write to "log" that crosses a block boundary
 
 In a name, `#` stands for a number, which may be hexadecimal or a UUID. `?` stands for one character, and `*` for any.
 Unlike the points of a pattern (`points.py`), these need no change to the program, because its adapter sees its calls.
@@ -14,10 +14,18 @@ import re
 from functools import lru_cache
 from typing import Literal, NamedTuple, get_args
 
+import msgspec
+
 NameChange = Literal["create", "truncate", "rename", "unlink"]
 FileCall = Literal[NameChange, "write", "sync", "tear"]
 """Each stands for several system calls. `mkdir` and `link` create, and opening a file with O_TRUNC truncates it.
-"tear" is a sync at which a power cut keeps only the first blocks of an append."""
+"tear" is a sync at which a power cut keeps only the first blocks of a write."""
+
+BLOCK_BYTES = 4096
+"""A power cut keeps or loses each block of a file as a whole."""
+
+Reversion = Literal["renamed-back", "emptied", "restored", "removed"]
+"""What a power cut has done to a file. A "restored" one is back, although the program had removed or replaced it."""
 
 RECOVERY = "recovery."
 STOP = "stop."
@@ -63,6 +71,23 @@ class FileStep(NamedTuple):
         return f"{self.phase}{self.text}:{side}"
 
 
+class RevertedFile(msgspec.Struct, tag_field="type", tag="file_reverted"):
+    """An adapter tells the runner what a power cut has done to a file. See the event `FileReverted`."""
+
+    file: str
+    how: Reversion
+    old_name: str = ""
+
+
+class TornWrite(msgspec.Struct, tag_field="type", tag="write_torn"):
+    """An adapter tells the runner that a power cut has kept a part of a write. See the event `WriteTorn`."""
+
+    file: str
+    start: int
+    boundary: int
+    end: int
+
+
 def matches(pattern: str, point: str) -> bool:
     """Return whether a name with wildcards stands for this point."""
     return _compile(pattern).fullmatch(point) is not None
@@ -76,7 +101,7 @@ def split_point(name: str) -> tuple[str, str, str]:
 
 
 def torn_file(name: str) -> str:
-    """Return the file whose append a crash at this point tears, or ""."""
+    """Return the file whose write a crash at this point tears, or ""."""
     call, _, path = split_point(name)[1].partition(" ")
     return path if call == "tear" else ""
 
@@ -86,7 +111,7 @@ def describe_point(name: str) -> str:
     phase, step, side = split_point(name)
     moment = f'just before "{step}"' if side == "pre" else f'just after "{step}"'
     if file := torn_file(name):
-        moment = f'in the middle of an append to "{file}"'
+        moment = f'in the middle of a write to "{file}"'
     return moment + PHASES.get(phase, "")
 
 

@@ -165,6 +165,28 @@ def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, pro
     assert judged(builder, is_default_plan=False).verdict.verdict == verdict
 
 
+@pytest.mark.parametrize(
+    ("changes", "held_syncs", "cause", "is_design"),
+    [
+        (["emptied", "renamed-back", "restored"], 1, "the directory had no fsync", False),
+        (["removed", "restored"], 1, "the directory had no fsync", False),
+        (["removed", "restored"], 0, "the directory had no fsync", True),
+        (["restored", "emptied"], 1, "the content had no fsync", True),
+        (["removed"], 0, "both the file and its directory", True),
+    ],
+)
+def test_the_missing_fsync_is_named_and_that_of_a_directory_is_no_design(judged, changes, held_syncs, cause, is_design):
+    builder = history(service(), LOST_IN_CRASH)
+    builder.fault(800, 900, "disk", targets=["n1"], touched=held_syncs, keys={"mode": "slow", "sync": "1s"})
+    with_faults(builder, disk="lose-unsynced")
+    for how in changes:
+        builder.event(4300, "n1", "file_reverted", role="runner", file=how, how=how)
+    text = reasons(judged(builder))
+    assert cause in text
+    assert text.count("The power cut") == 1
+    assert ('promise = "no-fsync"' in text) == is_design
+
+
 def test_no_promise_is_advised_against_a_fault_of_the_file(judged):
     run = judged(with_faults(history(service(), LOST_IN_CRASH)), is_default_plan=False)
     assert run.verdict.verdict == "fail"

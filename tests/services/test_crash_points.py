@@ -1,6 +1,7 @@
 """`explore` crashes a program at each step in its files, finds a wrong order of steps, and says what it has covered."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -17,7 +18,11 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
 from chaosctl.runner.planning import load_plan
+from chaosctl.services.crash_points.chain import CLEAN_STOP, CrashChain, PlannedCrash, faults_of
+from chaosctl.services.crash_points.coverage import PointCoverage
 from chaosctl.services.crash_points.file_names import FileNames
+from chaosctl.services.crash_points.points import CrashCase, CrashPoint
+from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.errors import BadInput
 from tests.conftest import HANG_TIMEOUT_S
@@ -159,6 +164,61 @@ def test_no_held_process_outlives_chaosctl(signal_number):
     wait_until(lambda: not psutil.pid_exists(pid) or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE)
 
 
+# Second starts.
+
+
+def test_each_tear_and_the_last_trial_are_followed_by_a_second_start_in_their_own_step():
+    tear, stop_tear, unlink = "tear log:pre", "stop.tear log:pre", "unlink log:post"
+    trials = [
+        CrashChain("n1", crashes=(PlannedCrash(unlink),)),
+        CrashChain("n1", crashes=(PlannedCrash(tear),), is_power_cut=True),
+        CrashChain("n1", crashes=(CLEAN_STOP, PlannedCrash(stop_tear)), is_power_cut=True),
+        CrashChain("n1", crashes=(PlannedCrash(unlink),)),
+    ]
+    parts = []
+    for step in steps_of(faults_of(trials)):
+        parts.append([[crash.file_point or crash.signal for crash in part] for part in step.parts])
+    assert parts == [
+        [[unlink]],
+        [[tear], ["KILL", tear], ["KILL"]],
+        [["TERM", stop_tear], ["KILL", "TERM", stop_tear], ["KILL"]],
+        [[unlink], ["KILL"]],
+    ]
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize("trims", [True, False])
+def test_a_second_start_shows_a_recovery_that_leaves_a_torn_record_in_the_log(trims):
+    file = store_with(">= 50:", ">= 10**9:")
+    program = file.with_name("store.py")
+    text = program.read_text().replace("json.dumps([self.path, value])", "json.dumps([self.path, value]).ljust(998)")
+    program.write_text(text if trims else text.replace("log.truncate(sum(", "(sum("))
+    exit_code, screen = chaosctl("run", file, *settings(crash("tear log:pre", ', disk = "lose-unsynced"'), crash()))
+    if "a power cut needs" in screen:
+        pytest.skip("this machine cannot cut the power of a disk")
+    assert exit_code == (0 if trims else 1)
+    assert trims or 'The power cut tore a write to "log"' in screen
+
+
+def test_each_file_in_which_no_write_was_torn_is_named():
+    def point(call, file):
+        return CrashPoint("store", FileStep(call, file), "pre", "")
+
+    tears = [point("tear", "log"), point("tear", "draft")]
+    coverage = PointCoverage(
+        points=[*tears, *(point("write", file) for file in ("log", "draft", "meta"))],
+        crashes=[CrashCase(tear, is_power_cut=True) for tear in tears],
+        missed_points=set(),
+        torn_points={tears[0]},
+        unseen_writes=set(),
+        why_no_power_cuts="",
+        has_several_services=False,
+    )
+    assert re.findall(r"Not tried: torn writes to (.*) \(", "\n".join(coverage.notes())) == ["meta", "draft"]
+
+
 # Whole searches.
 
 
@@ -197,6 +257,20 @@ def test_a_pass_says_that_no_snapshot_was_seen():
     exit_code, screen = chaosctl("explore", store_with(">= 50:", ">= 10**9:"))
     assert exit_code == 0
     assert "declare an action for that, or lower its threshold" in screen
+
+
+@needs_filter
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.skipif(os.geteuid() != 0, reason="only the disk of root can lose a rename")
+def test_the_default_plan_names_a_missing_fsync_of_the_directory():
+    save = "write_and_sync(open('draft', 'w'), json.dumps(values | {self.path: value})); os.rename('draft', 'snapshot')"
+    exit_code, screen = chaosctl(
+        "run", store_with('write_and_sync(log, records[-1] + "\\n")', f"{save}; records.clear()")
+    )
+    assert exit_code == 1
+    assert 'undid the rename of "draft" to "snapshot"' in screen
+    assert "write promise" not in screen
 
 
 @pytest.mark.processes

@@ -5,8 +5,11 @@ Such a promise removes crashes from the faults that chaosctl chooses. "no-durabi
 node need not even start after a power cut.
 """
 
+from chaosctl.analysis.history.event_types.runner import FileReverted
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictDocument
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.power_cuts import lacks_only_directory_fsync
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut, recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
@@ -30,7 +33,10 @@ def promise_excusing_crashes(recording: Recording, verdict: VerdictDocument) -> 
     failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
     if list(failed) == ["progress"] and fatal_last_power_cut(recording):
         return "no-power-safety"  # All went well until the system did not come back from the run's last power cut.
-    return _promise_for_blamed_crashes(recording, failed)
+    promise = _promise_for_blamed_crashes(recording, failed)
+    if promise == "no-fsync" and lacks_only_directory_fsync(recording, events_of(recording, FileReverted)):
+        return ""  # A program that syncs its files means to keep its data.
+    return promise
 
 
 def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckResult]) -> str:
@@ -38,7 +44,9 @@ def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckRes
     causes = [_fault_behind(check, recording) for check in failed.values()]
     # A loss that only the final reads show may have happened at any time, so it points to no fault.
     dated_losses = [loss for loss in losses_of(recording) if not loss.read.invoked.final]
-    causes += [last_fault_before(loss.read.ended_ns, recording) for loss in dated_losses]
+    # A key may be read again only several faults after its loss, so a fault that is to blame anyway explains it.
+    unexplained = [loss for loss in dated_losses if not any(fault in causes for fault in loss.candidates)]
+    causes += [last_fault_before(loss.read.ended_ns, recording) for loss in unexplained]
     if not causes:
         return ""
 

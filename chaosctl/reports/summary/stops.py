@@ -1,7 +1,7 @@
 """Sentences and rows about what happened when chaosctl stopped real programs.
 
 A *clean stop* sends SIGTERM, as a deployment of a new version does. We tell what such stops cost the clients, and which
-programs ignored the signal. For a power cut, we tell which files it emptied or cut short.
+programs ignored the signal.
 
 A *step* is a group of faults after which the run waits for the system to recover.
 """
@@ -12,15 +12,13 @@ from collections.abc import Iterator
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.drains import Drain, drains_of, refused_connection_count
-from chaosctl.analysis.history.event_types.runner import FileCutShort, Killed, StepRepeated
+from chaosctl.analysis.history.event_types.runner import Killed, StepRepeated
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.steps import RecordedStep, fatal_last_power_cut, recorded_steps
-from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
-from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
 from chaosctl.support.units import NS_PER_MS, to_ns
@@ -101,32 +99,6 @@ def repeated_steps(recording: Recording) -> Iterator[str]:
         yield (
             f"The system did not go on in {step.faults[0]}. It may still have been recovering from the step before, so"
             " only a repetition after a rest counts."
-        )
-
-
-def short_file_sentences(run: StoredRun) -> Iterator[str]:
-    """Yield what the power cut that is to blame for a failure did to the files of one node."""
-    recording = run.recording
-    if cut := fatal_last_power_cut(recording):
-        files = [file for file in events_of(recording, FileCutShort) if file.time >= cut.time]
-    else:
-        blamed = blame_of(run).causes
-        files = [
-            file for file in events_of(recording, FileCutShort) if last_fault_before(file.time, recording) in blamed
-        ]
-
-    emptied = []
-    for file in files:
-        if file.node != files[0].node:
-            continue
-        if file.size_after:
-            yield f'The power cut kept {file.size_after} of {file.size_before} bytes of "{file.file}" at {file.node}.'
-        else:
-            emptied.append(f'"{file.file}"')
-    if emptied:
-        yield (
-            f"The power cut left {abbreviate(emptied)} at {files[0].node} empty: the name was on disk, but the content"
-            " had no fsync. A file that replaces another needs one before its rename. A default ext4 may hide that."
         )
 
 

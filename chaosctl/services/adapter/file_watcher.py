@@ -27,8 +27,8 @@ from msgspec.structs import asdict
 from chaosctl.node.file_points import HOLD_S, NUMBER, RECOVERY, FileStep, matches
 from chaosctl.node.host import ArmedPoint
 from chaosctl.services.linux.call_filter import SystemCall, answer, signals_interrupt_held_calls
-from chaosctl.services.linux.file_steps import STEP_CALLS, UnseenWrites, step_of
-from chaosctl.services.linux.unsynced import note_tail, tear_at
+from chaosctl.services.linux.file_steps import STEP_CALLS, UnseenWrites, buffered_range, step_of
+from chaosctl.services.linux.torn_writes import UnsyncedWrite, UnsyncedWrites, note_tear
 from chaosctl.support.capabilities import access_to_process
 from chaosctl.support.masking import mask
 from chaosctl.support.process_tree import descendants, signal_tree
@@ -46,7 +46,6 @@ Random file names all have one length, so this keeps them from crowding out the 
 """
 
 MAX_UNSEEN_WRITES = 8
-MAX_UNSYNCED_FILES = 10_000
 
 
 class FileWatcher:
@@ -68,8 +67,7 @@ class FileWatcher:
         # How often the programs have passed each armed point, since it was armed or the node has started.
         self._passes = dict.fromkeys(armed, 0)
         self._is_holding = False
-        # For each file with unsynced writes, its size before the first of these writes.
-        self._synced_sizes: dict[str, int] = {}
+        self._unsynced = UnsyncedWrites(Path(self._folder))
         # The latest steps, each with its number of repetitions.
         self._last_calls: list[tuple[FileStep, int]] = []
         # How often each step has happened, grouped by its call and the length of its text. See `_count`.
@@ -100,14 +98,17 @@ class FileWatcher:
         step = found._replace(path=mask(found.path), new_path=mask(found.new_path), phase=self.phase)
         with self._lock:
             # A sync that a power cut could tear counts as two steps: a made-up call "tear", and the sync itself.
-            if self._may_tear(step) and self._hold_if_due(step._replace(call="tear"), filter_fd, call):
+            to_tear = self._track_writes(found, call)
+            if to_tear and self._hold_if_due(step._replace(call="tear"), filter_fd, call, to_tear):
                 return True
             if self._hold_if_due(step, filter_fd, call):
                 return True
             self._remember(step)
         return False
 
-    def _hold_if_due(self, step: FileStep, filter_fd: int, call: SystemCall) -> bool:
+    def _hold_if_due(
+        self, step: FileStep, filter_fd: int, call: SystemCall, to_tear: UnsyncedWrite | None = None
+    ) -> bool:
         """Count a step, and return whether a crash is due at it.
 
         If so, its call stays without an answer, and `_stop_at` takes over after HOLD_S. `_is_holding` then stays set
@@ -119,26 +120,22 @@ class FileWatcher:
                 self._report_point(armed, step, side)
             elif not self._is_holding:  # Otherwise an earlier point is about to crash the node.
                 self._is_holding = True
-                threading.Timer(HOLD_S, self._stop_at, (armed, step, side, filter_fd, call)).start()
+                hold_s = 0 if to_tear else HOLD_S  # Another thread could sync the write meanwhile.
+                threading.Timer(hold_s, self._stop_at, (armed, step, side, filter_fd, call, to_tear)).start()
                 return True
         return False
 
-    def _may_tear(self, step: FileStep) -> bool:
-        """Track the size of the step's file, and return whether a power cut at this step could tear an append.
-
-        An append is *torn* if only its first blocks survive. So the step must be the sync of an append that crosses a
-        block boundary. For example, a log has 4,000 bytes before its first write, and 4,200 at the next sync. With
-        blocks of 4,096 bytes, a power cut may keep only 96 of the new bytes.
-        """
-        # Any step but a write ends the tracking. A write has not happened yet, so `size` is the size before it.
-        synced_size = self._synced_sizes.pop(step.path, None)
-        try:
-            size = os.stat(os.path.join(self._folder, step.path)).st_size
-        except OSError:
-            return False
-        if step.call == "write" and len(self._synced_sizes) < MAX_UNSYNCED_FILES:
-            self._synced_sizes[step.path] = size if synced_size is None else synced_size
-        return step.call == "sync" and synced_size is not None and tear_at(synced_size, size) is not None
+    def _track_writes(self, step: FileStep, call: SystemCall) -> UnsyncedWrite | None:
+        """Follow the unsynced writes, and return one that a power cut at this step could tear."""
+        if step.call != "write":
+            return self._unsynced.saw_step(step)
+        offsets = None
+        # After an error, the call will fail too, or its process has ended.
+        with suppress(OSError, OverflowError), access_to_process(call.thread_id):
+            offsets = buffered_range(call)
+        if offsets:
+            self._unsynced.saw_write(step.path, offsets)
+        return None
 
     def _inspect(self, call: SystemCall) -> FileStep | UnseenWrites | None:
         try:
@@ -167,7 +164,15 @@ class FileWatcher:
                 due.append((armed, side))
         return due
 
-    def _stop_at(self, armed: ArmedPoint, step: FileStep, side: str, filter_fd: int, call: SystemCall) -> None:
+    def _stop_at(
+        self,
+        armed: ArmedPoint,
+        step: FileStep,
+        side: str,
+        filter_fd: int,
+        call: SystemCall,
+        to_tear: UnsyncedWrite | None,
+    ) -> None:
         """Stop the programs before or after the held call, and ask the runner to kill them."""
         with self._lock:
             if armed not in self._passes:  # The runner has given up on this point meanwhile.
@@ -181,8 +186,8 @@ class FileWatcher:
                 answer(filter_fd, call)
             for pid in descendants(os.getpid()):
                 signal_tree(pid, signal.SIGSTOP)
-            if step.call == "tear":
-                note_tail(Path(self._folder), step.path)
+            if to_tear:
+                note_tear(Path(self._folder), to_tear)
             if side == "post":
                 if not answers_first:
                     answer(filter_fd, call)

@@ -18,6 +18,8 @@ class PointCoverage:
     """The case of each trial that has reached its point."""
     missed_points: set[CrashPoint]
     """The points for which a trial has waited in vain."""
+    torn_points: set[CrashPoint]
+    """The points at which a power cut did tear a write."""
     unseen_writes: set[tuple[str, str]]
     """The mechanism, such as "mmap", and the path of each way of writing that has no points."""
     why_no_power_cuts: str
@@ -35,6 +37,7 @@ class PointCoverage:
         if points and not has_cut_power:
             why = self.why_no_power_cuts or "they need more --time"
             yield f"Not tried: power cuts at these points ({why})."
+        yield from self._untried_tears(tried)
         yield from self._blind_spots(points)
 
     def _tried_notes(self, points: Sequence[CrashPoint]) -> Iterator[str]:
@@ -74,6 +77,24 @@ class PointCoverage:
             count = len(writes_and_syncs)
             files = abbreviate(sorted({point.step.path for point in writes_and_syncs}))
             yield f"Seen but not tried: {count} points at writes and syncs of {files}. They need more --time."
+
+    def _untried_tears(self, tried: set[CrashPoint]) -> Iterator[str]:
+        """Yield the files in which no write was torn, and the ways to tear a write that chaosctl lacks."""
+        if self.why_no_power_cuts:
+            yield f"Not tried: torn writes ({self.why_no_power_cuts})."
+            return
+        written = {point.step.path for point in self.points if point.step.call == "write"}
+        tears = {point for point in self.points if point.step.call == "tear"}
+        if files := written - {point.step.path for point in tears}:
+            why = "chaosctl saw no fsync of a write across a 4 KiB boundary"
+            yield f"Not tried: torn writes to {abbreviate(sorted(files))} ({why})."
+        if files := {point.step.path for point in (tears & tried) - self.torn_points}:
+            why = "the power cut kept or lost each one as a whole"
+            yield f"Not tried: torn writes to {abbreviate(sorted(files))} ({why})."
+        yield (
+            "Not tried: torn writes through mmap, asynchronous I/O, O_DIRECT, O_SYNC or O_DSYNC, a write that keeps"
+            " only its later blocks, and an append that leaves a tail of zeros."
+        )
 
     def _by_file(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         """Yield a list item for each file, such as "- log: truncate; in the recovery: rename to log.old"."""

@@ -16,9 +16,10 @@ from functools import cached_property
 from itertools import product
 from random import Random
 
-from chaosctl.analysis.history.event_types.runner import StepEnded, WritesUnseen
+from chaosctl.analysis.history.event_types.runner import StepEnded, WritesUnseen, WriteTorn
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.services.crash_points.chain import ANY_MOMENT, CLEAN_STOP, CrashChain, PlannedCrash
@@ -92,6 +93,7 @@ class PointSearch:
     trial_count: int = 0
     _observations: list[FileObservation] = field(default_factory=list)
     _unseen_writes: set[tuple[str, str]] = field(default_factory=set)
+    _torn_points: set[CrashPoint] = field(default_factory=set)
     _tallies: defaultdict[CrashCase, _Tally] = field(default_factory=lambda: defaultdict(_Tally))
     _can_cut_power: bool = True
 
@@ -139,17 +141,21 @@ class PointSearch:
         """
         self._observations += observations_of(recording)
         self._unseen_writes |= {(each.mechanism, each.path) for each in events_of(recording, WritesUnseen)}
-        applied = {row.name: row.fault for row in recording.faults if row.phase == "applied"}
+        faults_by_number = {step.end.number: step.faults for step in recorded_steps(recording)}
+        ends = {end.number: end for end in events_of(recording, StepEnded)}  # Of a repeated step, the last try counts.
         hit_numbers = []
-        for case, end in zip(cases, events_of(recording, StepEnded), strict=False):
-            crash = applied.get(end.fault)
+        for case, end in zip(cases, ends.values(), strict=False):
+            rows = [period.row for period in faults_by_number.get(end.number, ())]
+            row = next((row for row in rows if row.fault.file_point == case.point.name), None)
             self.trial_count += 1
-            if not isinstance(crash, Crash):  # The point did not come, so its crash was never applied.
+            if row is None or not isinstance(row.fault, Crash):  # The point did not come.
                 self._tallies[case].misses += 1
                 continue
             hit_numbers.append(end.number)
+            if any(row.time <= torn.time <= end.time for torn in events_of(recording, WriteTorn)):
+                self._torn_points.add(case.point)
             # A run that cannot cut the power kills the node instead.
-            if case.is_power_cut and crash.disk != POWER_CUT:
+            if case.is_power_cut and row.fault.disk != POWER_CUT:
                 self._can_cut_power = False
             applied_case = case._replace(is_power_cut=case.is_power_cut and self._can_cut_power)
             self._tallies[applied_case].hits += 1
@@ -169,6 +175,7 @@ class PointSearch:
             points=list(self._observations_by_point()),
             crashes=crashes,
             missed_points={case.point for case, tally in self._tallies.items() if tally.misses},
+            torn_points=self._torn_points,
             unseen_writes=self._unseen_writes,
             why_no_power_cuts=self._why_no_power_cuts(),
             has_several_services=len(self.experiment.system.services) > 1,
@@ -190,7 +197,7 @@ class PointSearch:
         step = case.point.step
         if case.point.is_write_or_sync:
             return TrialOrder.CONTENT
-        # A point gets its kill before its power cut. But only a power cut can tear an append, so that need not wait.
+        # A point gets its kill before its power cut. But only a power cut can tear a write, so that need not wait.
         if case.is_power_cut and step.call != "tear":
             return TrialOrder.POWER_CUT
         if not case.sole_copy:

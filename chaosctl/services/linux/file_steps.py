@@ -9,14 +9,24 @@ gap.
 
 import os
 import struct
+import sys
 from typing import NamedTuple
 
 from chaosctl.node.file_points import FileCall, FileStep
 from chaosctl.services.linux.call_filter import INT_MASK, OPEN_CHANGES, SystemCall
 from chaosctl.services.linux.disk_errors import FAILING_CALLS, SPACE_CALLS, path_of
+from chaosctl.services.linux.slow_disk import RWF_DSYNC, RWF_SYNC, position_and_flags
 
 AT_FDCWD = -100 & INT_MASK
 MAX_PATH_BYTES = 4096
+
+# From linux/uio.h and linux/fs.h.
+IOVEC = struct.Struct("=QQ")
+MAX_IOVECS = 1024
+RWF_APPEND = 16
+
+CURRENT_POSITION = 2**64 - 1
+"""The offset -1, with which pwritev2(2) writes where write(2) would."""
 
 OUTSIDE = "*"
 """Stands for the other end of a rename into or out of the data folder."""
@@ -92,6 +102,44 @@ def step_of(call: SystemCall, data_folder: str) -> FileStep | UnseenWrites | Non
     kind, full_path = _change_of(call)
     path = _inside(full_path, data_folder)
     return FileStep(kind, path) if kind and path else None
+
+
+def buffered_range(call: SystemCall) -> range | None:
+    """Return the offsets that a "write" step is about to change in the page cache. Raises OSError, as `step_of` does.
+
+    Return None if the call writes no data, or returns only when its data is on the disk.
+    """
+    if sys.platform != "linux":
+        raise NotImplementedError
+    if call.name == "fallocate":
+        return None
+    descriptor = call.arguments[SPACE_CALLS[call.name]] & INT_MASK
+    position, flags = position_and_flags(call.thread_id, descriptor)
+    call_flags = call.arguments[5] if call.name == "pwritev2" else 0
+    if flags & (os.O_DSYNC | os.O_DIRECT) or call_flags & (RWF_DSYNC | RWF_SYNC):  # O_SYNC includes O_DSYNC.
+        return None
+
+    if flags & os.O_APPEND or call_flags & RWF_APPEND:
+        start = os.stat(f"/proc/{call.thread_id}/fd/{descriptor}").st_size
+    elif call.name in ("pwrite64", "pwritev", "pwritev2") and call.arguments[3] != CURRENT_POSITION:
+        start = call.arguments[3]
+    elif call.name in ("copy_file_range", "splice") and call.arguments[3]:
+        start = int.from_bytes(_read_memory(call, call.arguments[3], 8), sys.byteorder)
+    else:
+        start = position
+    return range(start, start + min(_requested_bytes(call), INT_MASK))  # Linux writes no more in one call.
+
+
+def _requested_bytes(call: SystemCall) -> int:
+    if call.name in ("write", "pwrite64"):
+        return call.arguments[2]
+    if call.name == "sendfile":
+        return call.arguments[3]
+    if call.name in ("copy_file_range", "splice"):
+        return call.arguments[4]
+    size = IOVEC.size * min(call.arguments[2] & INT_MASK, MAX_IOVECS)
+    vectors = _read_memory(call, call.arguments[1], size).ljust(size, b"\0")
+    return sum(length for _address, length in IOVEC.iter_unpack(vectors))
 
 
 def _change_of(call: SystemCall) -> tuple[FileCall | None, str]:

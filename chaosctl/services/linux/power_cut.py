@@ -24,7 +24,7 @@ from pathlib import Path
 from chaosctl.runner.data_folders import BACKING_STORE_NAME
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.services.linux.programs import find_program, python_command
-from chaosctl.services.linux.unsynced import note_sizes
+from chaosctl.services.linux.unsynced import note_files
 from chaosctl.support.errors import MissingRequirement, pip_install_command
 from chaosctl.support.libc import call_libc
 
@@ -85,7 +85,7 @@ def cut_power(folder: Path) -> None:
 
     # A killed PostgreSQL leaves shared memory behind. Remove it now, because the file that names it may not survive.
     remove_shared_memory(folder)
-    note_sizes(folder)
+    note_files(folder)
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))

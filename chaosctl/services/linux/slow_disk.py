@@ -105,14 +105,19 @@ def waits_for_disk(call: SystemCall) -> bool:
     return call.name in WRITES and _is_synchronous_file(call.thread_id, call.arguments[0] & INT_MASK)
 
 
+def position_and_flags(thread_id: int, descriptor: int) -> tuple[int, int]:
+    """Return the offset of an open file, and its flags, such as O_APPEND. Raises OSError."""
+    with open(f"/proc/{thread_id}/fdinfo/{descriptor}", "rb", buffering=0) as info:
+        _, position, _, flags, *_ = info.read().split()  # Such as "pos: 12 flags: 0102 ...".
+    return int(position), int(flags, base=8)
+
+
 def _is_synchronous_file(thread_id: int, descriptor: int) -> bool:
     try:
         with access_to_process(thread_id):
             if not stat.S_ISREG(os.stat(f"/proc/{thread_id}/fd/{descriptor}").st_mode):
                 return False
-            with open(f"/proc/{thread_id}/fdinfo/{descriptor}", "rb") as info:
-                _, _, after_label = info.read().partition(b"flags:")
-                flags = int(after_label.split()[0], base=8)
+            _, flags = position_and_flags(thread_id, descriptor)
     except OSError:  # The descriptor is not open, or the process has ended or hides its files.
         return False
     return bool(flags & os.O_DSYNC)  # O_SYNC includes this bit.

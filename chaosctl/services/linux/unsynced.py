@@ -1,82 +1,82 @@
-"""What a power cut does to single files: it empties one that was never synced, and it may tear an append.
+"""Finds out what a power cut has done to the files of a node, so that a report can name the missing fsync.
 
-A disk writes whole blocks, so an append that crosses a block boundary may survive in part:
-
-    |── synced ──|── the append ─┊──────|      before the power cut
-    |── synced ──|───────────────|             after it
-
-Our disks lose the whole append. So we save the end of the file before the cut, and put its first blocks back after it.
-The disk itself has then decided what was synced, and those bytes are never touched.
-
-Both notes lie beside the data folder, from the cut until the next start of the node.
+A file's content is durable after an fsync of the file, and its name after an fsync of its directory. We list the data
+folder just before the cut, and compare that *note* with what the next start finds. The note lies beside the folder.
 """
 
+import errno
 import os
-from collections.abc import Iterator
+import stat
+from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
-BLOCK_BYTES = 4096
-MAX_TAIL_BYTES = 4 * 1024**2
+from chaosctl.node.file_points import RevertedFile
 
 MAX_NOTED_FILES = 2000
-MAX_EMPTIED_FILES = 5
+MAX_REPORTS_OF_A_KIND = 5
 
-SIZES_NOTE = "sizes-before-power-cut"
-TAIL_NOTE = "tail-before-power-cut"
+FILES_NOTE = "files-before-power-cut"
 
+FS_IOC_GETVERSION = 0x80087601
+"""The ioctl that returns the generation of an inode, from linux/fs.h."""
 
-class ShortFile(msgspec.Struct, tag_field="type", tag="file_cut_short"):
-    """A file of the data folder, with its bytes before and after a power cut."""
-
-    file: str
-    size_before: int
-    size_after: int
+FileId = tuple[int, int] | None
+"""An inode and its generation, which differs if the inode is reused. None on a FUSE disk, which never loses a name."""
 
 
-class _Tail(msgspec.Struct):
-    file: str
-    offset: int
-    data: bytes
+class _ListedFile(NamedTuple):
+    id: FileId
+    size: int
+    """In bytes, and 0 for a directory."""
 
 
-def tear_at(synced_size: int, size: int) -> int | None:
-    """Return the last block boundary inside an append, or None if it lies within one block."""
-    boundary = (size - 1) // BLOCK_BYTES * BLOCK_BYTES
-    return boundary if boundary > synced_size else None
+class _Listing(NamedTuple):
+    files: dict[bytes, _ListedFile]
+    is_complete: bool
 
 
-def note_sizes(folder: Path) -> None:
-    """Note which files have data, just before a power cut."""
-    sizes = {}
-    with suppress(OSError):  # An earlier cut may have shut the disk down.
-        for path in islice(folder.rglob("*"), MAX_NOTED_FILES):
-            if path.is_file() and (size := path.stat().st_size):
-                sizes[os.fsencode(path.relative_to(folder))] = size
-        folder.with_name(SIZES_NOTE).write_bytes(msgspec.msgpack.encode(sizes))
+def note_files(folder: Path) -> None:
+    """Note the names and sizes in a data folder, just before a power cut."""
+    with suppress(OSError):  # An earlier cut may have shut the disk down. Its note then stays.
+        names = _names_in(folder)
+        if files := _look_up(folder, names):
+            listing = _Listing(files, is_complete=len(names) < MAX_NOTED_FILES)
+            folder.with_name(FILES_NOTE).write_bytes(msgspec.msgpack.encode(listing))
 
 
-def note_tail(folder: Path, file: str) -> None:
-    """Save the end of a file whose append the coming power cut is to tear. Its programs must be stopped."""
-    with suppress(OSError), (folder / file).open("rb") as opened:
-        offset = opened.seek(max(0, os.fstat(opened.fileno()).st_size - MAX_TAIL_BYTES))
-        folder.with_name(TAIL_NOTE).write_bytes(msgspec.msgpack.encode(_Tail(file, offset, opened.read())))
+def reverted_files(folder: Path) -> list[RevertedFile]:
+    """Return a few files of each kind that the noted power cut has changed. The disk must have its power back."""
+    note = take_note(folder, FILES_NOTE)
+    if not note:
+        return []
+    before, is_complete = msgspec.msgpack.decode(note, type=_Listing)
+    names = set(before)
+    if is_complete:  # Otherwise we cannot tell whether another name was there before.
+        names.update(_names_in(folder))
+    after = _look_up(folder, names)
+    names_after = {file: name for name, file in after.items() if file.id}
+
+    reverted = []
+    counts: Counter[str] = Counter()
+    for name in sorted(names):
+        if before.get(name) == after.get(name):
+            continue
+        if change := _compare(name, before.get(name), after.get(name), names_after):
+            counts[change.how] += 1
+            if counts[change.how] <= MAX_REPORTS_OF_A_KIND:
+                reverted.append(change)
+    return reverted
 
 
-def finish_power_cut(folder: Path) -> list[ShortFile]:
-    """Tear the noted append on a disk that has its power back. Return that file, and some that the cut has emptied."""
-    short_files = []
-    if note := _take(folder.with_name(TAIL_NOTE)):
-        short_files += _tear(folder, msgspec.msgpack.decode(note, type=_Tail))
-    if note := _take(folder.with_name(SIZES_NOTE)):
-        short_files += islice(_emptied(folder, msgspec.msgpack.decode(note)), MAX_EMPTIED_FILES)
-    return short_files
-
-
-def _take(note: Path) -> bytes:
+def take_note(folder: Path, name: str) -> bytes:
+    """Return and remove a note beside a data folder. The result is empty if there is none."""
+    note = folder.with_name(name)
     if not note.exists():
         return b""
     data = note.read_bytes()
@@ -84,26 +84,54 @@ def _take(note: Path) -> bytes:
     return data
 
 
-def _tear(folder: Path, tail: _Tail) -> list[ShortFile]:
-    path, size = folder / tail.file, tail.offset + len(tail.data)
-    if not path.is_file():  # Not even its name was synced.
-        return []
-    synced_size = path.stat().st_size
-    boundary = tear_at(synced_size, size)
-    if boundary is None or synced_size < tail.offset:
-        return []
-    with path.open("r+b") as file:
-        file.seek(tail.offset)
-        if not tail.data.startswith(file.read()):  # The program has done more than append, so we cannot tell.
-            return []
-        file.write(tail.data[synced_size - tail.offset : boundary - tail.offset])
-        file.flush()
-        os.fsync(file.fileno())
-    return [ShortFile(tail.file, size, boundary)]
+def file_id(path: Path) -> FileId:
+    """Return what tells a file from another one of the same name. Raises OSError if its disk has no power."""
+    import fcntl  # noqa: PLC0415 - Windows lacks it.
+
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+        try:
+            generation = fcntl.ioctl(descriptor, FS_IOC_GETVERSION, bytes(8))
+            return os.fstat(descriptor).st_ino, int.from_bytes(generation)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        if error.errno == errno.EIO:
+            raise
+        return None
 
 
-def _emptied(folder: Path, sizes: dict[bytes, int]) -> Iterator[ShortFile]:
-    for name, size in sorted(sizes.items()):
+def _compare(
+    name: bytes, before: _ListedFile | None, after: _ListedFile | None, names_after: dict[_ListedFile, bytes]
+) -> RevertedFile | None:
+    """Return what the power cut has done to a name that differs, or None if its file has only lost some writes."""
+    file = name.decode(errors="replace")
+    if before is None:
+        return RevertedFile(file, "restored")
+    if old_name := names_after.get(before):  # The same file has survived, at its full size.
+        return RevertedFile(file, "renamed-back", old_name.decode(errors="replace"))
+    if after is None:
+        return RevertedFile(file, "removed")
+    if before.size and not after.size:
+        return RevertedFile(file, "emptied")
+    if before.id != after.id:
+        return RevertedFile(file, "restored")
+    return None
+
+
+def _names_in(folder: Path) -> list[bytes]:
+    return [os.fsencode(path.relative_to(folder)) for path in islice(folder.rglob("*"), MAX_NOTED_FILES)]
+
+
+def _look_up(folder: Path, names: Iterable[bytes]) -> dict[bytes, _ListedFile]:
+    """Return those of the names that are files or directories. Sockets and links hold no data."""
+    files = {}
+    for name in names:
         path = folder / os.fsdecode(name)
-        if path.is_file() and not path.stat().st_size:
-            yield ShortFile(name.decode(errors="replace"), size, 0)
+        with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            status = path.lstat()
+            if stat.S_ISREG(status.st_mode):
+                files[name] = _ListedFile(file_id(path), status.st_size)
+            elif stat.S_ISDIR(status.st_mode):
+                files[name] = _ListedFile(file_id(path), 0)
+    return files

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 from random import Random
+from string import ascii_lowercase
 
 import pytest
 
@@ -84,6 +85,34 @@ def test_other_threads_overtake_the_call_that_is_held():
     code = f"log = open('data/log', O_CREAT | O_WRONLY); {writer}; unlink('data/old')"
     *_, writes, last = watch(code, "unlink old:post", "1")[-1]["file_calls"]
     assert (writes.partition(" (")[0], last) == ("write log", "unlink old")
+
+
+def test_a_sync_can_tear_only_a_buffered_write_across_a_block_boundary():
+    """Each file has 8,190 bytes, and is open at the offset 4,094."""
+    crossing = [
+        ("0", "write(f, b'abc')"),
+        ("0", "write(f, b'ab'); write(f, b'c')"),
+        ("0", "writev(f, [b'ab', b'c'])"),
+        ("0", "pwrite(f, b'ab', 4095)"),
+        ("0", "pwritev(f, [b'a', b'b'], 4095)"),
+        ("0", "sendfile(f, open('data/old', O_RDONLY), 0, 3)"),
+        ("0", "copy_file_range(open('data/old', O_RDONLY), f, 2, 0, 4095)"),
+        ("O_APPEND", "pwrite(f, b'abc', 0)"),
+    ]
+    others = [
+        ("0", "write(f, b'ab')"),
+        ("0", "pwrite(f, b'abc', 0); pwrite(f, b'abc', 4096)"),
+        ("0", "posix_fallocate(f, 0, 20000)"),
+        ("0", "pwritev(f, [b'abc'], 4095, RWF_DSYNC)"),
+        ("O_DSYNC", "write(f, b'abc')"),
+        ("O_SYNC", "write(f, b'abc')"),
+    ]
+    code = [
+        f"f = open('data/{name}', O_CREAT | O_RDWR | {flags}); ftruncate(f, 8190); lseek(f, 4094, 0); {calls}; fsync(f)"
+        for name, (flags, calls) in zip(ascii_lowercase, crossing + others, strict=False)
+    ]
+    steps = [report["step"] for report in watch("; ".join(code))]
+    assert [path for call, path, *_ in steps if call == "tear"] == list(ascii_lowercase[: len(crossing)])
 
 
 @pytest.mark.thorough

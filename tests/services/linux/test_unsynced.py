@@ -1,43 +1,48 @@
-"""A torn append ends at a block boundary, and no byte that was synced changes."""
+"""A comparison of the data folder across a power cut tells what became of each name. The tests play the disk."""
+
+from pathlib import Path
 
 import pytest
 
-from chaosctl.services.linux.unsynced import ShortFile, finish_power_cut, note_sizes, note_tail
+from chaosctl.node.file_points import RevertedFile
+from chaosctl.services.linux import unsynced
+from chaosctl.services.linux.unsynced import file_id, note_files, reverted_files
 
-DATA = bytes(range(251)) * 60
+pytestmark = pytest.mark.linux
 
 
 @pytest.fixture
 def log(tmp_path):
-    (tmp_path / "data").mkdir()
-    return tmp_path / "data" / "log"
+    log = tmp_path / "data" / "log"
+    log.parent.mkdir()
+    log.write_text("data")
+    log.with_name("lock").touch()
+    if not file_id(log):
+        pytest.skip("this file system does not tell the generation of an inode")
+    return log
 
 
 @pytest.mark.parametrize(
-    ("synced", "written", "kept"),
-    [(4000, 4200, 4096), (100, 9000, 8192), (100, 4096, 100), (4096, 5000, 4096), (5000, 5000, 5000)],
+    ("cut", "expected"),
+    [
+        (lambda log: log.write_text("da"), []),
+        (lambda log: log.write_text(""), [("log", "emptied")]),
+        (Path.unlink, [("log", "removed")]),
+        (lambda log: log.with_name("journal").touch(), [("journal", "restored")]),
+        (lambda log: (log.unlink(), log.write_text("old!")), [("log", "restored")]),  # Perhaps with the same inode.
+        (lambda log: log.rename(log.with_name("draft")), [("draft", "restored"), ("log", "renamed-back", "draft")]),
+        (lambda log: log.rename(log.with_name("draft")).write_text(""), [("draft", "restored"), ("log", "removed")]),
+    ],
 )
-def test_an_append_keeps_only_whole_blocks(log, synced, written, kept):
-    log.write_bytes(DATA[:written])
-    note_tail(log.parent, "log")
-    log.write_bytes(DATA[:synced])
-    reported = finish_power_cut(log.parent)
-    assert log.read_bytes() == DATA[:kept]
-    assert reported == ([ShortFile("log", written, kept)] if kept > synced else [])
+def test_each_change_is_reported_once(log, cut, expected):
+    note_files(log.parent)
+    cut(log)
+    assert reverted_files(log.parent) == [RevertedFile(*each) for each in expected]
+    assert reverted_files(log.parent) == []
 
 
-def test_a_file_that_was_overwritten_is_not_torn(log):
-    log.write_bytes(DATA)
-    note_tail(log.parent, "log")
-    log.write_bytes(b"what was synced")
-    assert finish_power_cut(log.parent) == []
-    assert log.read_bytes() == b"what was synced"
-
-
-def test_only_a_file_that_had_data_was_emptied(log):
-    log.write_bytes(b"data")
-    log.with_name("lock").touch()
-    note_sizes(log.parent)
-    log.write_bytes(b"")
-    assert finish_power_cut(log.parent) == [ShortFile("log", 4, 0)]
-    assert finish_power_cut(log.parent) == []
+def test_a_file_for_which_the_note_had_no_room_is_not_called_restored(log, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(unsynced, "MAX_NOTED_FILES", 1)
+        note_files(log.parent)
+    assert reverted_files(log.parent) == []

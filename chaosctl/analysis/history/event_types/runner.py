@@ -10,7 +10,7 @@ import msgspec
 
 from chaosctl.analysis.history.event_types import RecordedEvent
 from chaosctl.experiment.promises import StopKind
-from chaosctl.node.file_points import FileStep
+from chaosctl.node.file_points import FileStep, Reversion
 from chaosctl.node.host import Damage
 from chaosctl.node.messages import RUNNER
 
@@ -283,12 +283,22 @@ class LastRestart(RunnerEvent):
     nodes: tuple[str, ...]
 
 
-class FileCutShort(RunnerEvent):
-    """A power cut has emptied a file, or has torn an append to it. The sizes are in bytes."""
+class FileReverted(RunnerEvent):
+    """A power cut has emptied a file of the data folder, or has undone a change to its name."""
 
     file: str
-    size_before: int
-    size_after: int
+    how: Reversion
+    old_name: str = ""
+    """Where a file that was "renamed-back" is now."""
+
+
+class WriteTorn(RunnerEvent):
+    """A power cut has kept a write only from `start` to `boundary`, and not to its `end`. All are offsets in bytes."""
+
+    file: str
+    start: int
+    boundary: int
+    end: int
 
 
 class FaultLengthened(RunnerEvent):
