@@ -209,5 +209,5 @@ def test_it_goes_on_until_it_finds_the_expected_failure(broken):
 
 def test_an_experiment_that_fails_without_faults_is_not_explored():
     with installed(next(mutant for mutant in MUTANTS if str(mutant) == "two-phase-commit.overdraws")):
-        document = explore(EXPERIMENTS["two-phase-commit/explore-doubled"])
+        document = explore(shlex.quote(str(EXPERIMENTS["two-phase-commit/explore-doubled"])))
     assert (document["runs"], document["exit_code"]) == ({"no fault": 1}, 1)
