@@ -89,7 +89,7 @@ def test_shares_of_served_operations_are_left_to_the_long_report(store, options)
 def test_the_plot_names_each_step_and_marks_only_the_blamed_one(store):
     labels = re.findall(r'<text class="slanted.*?>(.*?)</text>', page.render(store(plan(), blaming_the_restart())))
     assert len(labels) == 5
-    assert [label for label in labels if "▼" in label] == ["restart ▼"]
+    assert [label for label in labels if "★" in label] == ["restart ★"]
 
 
 def test_diagram_of_a_long_plan_has_both_faults_of_the_blamed_step_and_no_other(store):

@@ -61,6 +61,8 @@ class Track(NamedTuple):
     kind: Literal["fault", "steps", "leader", "damage", "outage", "partial-outage"]
     name: str
     bars: list[TrackBar]
+    is_of_lost_writes: bool = False
+    """Such ticks may come before the fault that lost the writes, so the legend explains them."""
 
 
 class _Episode(NamedTuple):
@@ -155,7 +157,8 @@ def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
             episodes = [_Episode(time_ns, time_ns) for time_ns in by_x.values()]
         elif harm.check and (seen_ns := damage_seen_ns(failed_checks(run)[harm.check], run.recording)) is not None:
             episodes = [_Episode(seen_ns, seen_ns, [f"detected at {time_text(seen_ns)}"])]
-        yield Track("damage", printable(harm.text), _labelled_bars(episodes, scale))
+        bars = _labelled_bars(episodes, scale)
+        yield Track("damage", printable(harm.text), bars, is_of_lost_writes=harm.counted_as == "lost-writes")
 
 
 def _outage_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:

@@ -221,6 +221,8 @@ class _Narrator:
     def _introduce(self, variant: ComparedVariant) -> _Mention:
         """Return the words for a variant, and remember that the reader now knows it."""
         label = _label_text([variant.label_part])
+        if label == "none":  # The sentences use this word for a value of 0.
+            label = 'the variant "none"'
         is_new = variant.column not in self._introduced
         self._introduced.append(variant.column)
         if is_new and "fail" in variant.column["verdicts"]:
