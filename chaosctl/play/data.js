@@ -84,8 +84,6 @@ function drawLog(parent, name, logs) {
   const first = Math.max(cells.length ? Math.min(...cells.map((cell) => cell.key)) : 1, ...cells.map((cell) => cell.key - LOG_COLUMNS + 1));
   const indexes = Array.from({ length: LOG_COLUMNS }, (_, column) => first + column);
   const key = add(add(parent, "h2", {}, name), "small");
-  const termNames = new Map(cells.filter((cell) => cell.key >= first && cell.term).map((cell) => [cell.term, cell.note]));
-  for (const [term, termName] of termNames) add(key, "span", { class: `colour-${term % COLOURS}` }, `■ ${termName} `);
   if (cells.some((cell) => cell.is_committed)) add(key, "span", {}, " filled: committed");
   const table = add(parent, "table"), head = add(table, "tr");
   for (const index of ["", ...indexes, ""]) add(head, "th", {}, index);
@@ -94,11 +92,12 @@ function drawLog(parent, name, logs) {
     add(row, "th", {}, node);
     for (const index of indexes) {
       const cell = item.cells.find((each) => each.key === index);
-      const box = add(row, "td", cell && { class: `${cell.classes} colour-${(cell.term ?? 0) % COLOURS}`, title: `${cell.text} (${cell.note})` });
+      const box = add(row, "td", cell && { class: `${cell.classes} colour-${(cell.term ?? 0) % COLOURS}`, title: cell.text });
       const truncated = index > item.count ? shownPast().get(cellId(node, item, index))?.at(-1)?.text : "";
       const overwritten = cell ? cell.overwritten : truncated;
       if (overwritten) add(box, "s", {}, overwritten);
       if (cell) add(box, "span", {}, cell.text);
+      if (cell?.term) add(box, "span", { class: "term" }, cell.note);
     }
     add(row, "th", {}, item.count < longest ? `${longest - item.count} behind` : "");
   }

@@ -116,17 +116,20 @@ class Page:
         self.click("#pause")
         wait_for(lambda: self.player.frame()["is_paused"] != was_paused)
 
+    def run_until(self, condition: Callable[[], Any]) -> None:
+        """Let time run until a condition holds, even if the game pauses because its challenge is met."""
+
+        def resume_and_test() -> Any:
+            if self.player.frame()["is_paused"]:
+                self.player.post("time", action="pause")
+            return condition()
+
+        wait_for(resume_and_test)
+
     def _run_for(self, length_ms: int) -> None:
         """Let exactly this time pass, however late the click comes that stops it."""
         end_ns = self.player.frame()["now_ns"] + length_ms * 10**6
-
-        def has_passed() -> bool:
-            frame = self.player.frame()
-            if frame["is_paused"]:  # At first, and again when the challenge is met.
-                self.player.post("time", action="pause")
-            return bool(frame["now_ns"] >= end_ns)
-
-        wait_for(has_passed)
+        self.run_until(lambda: self.player.frame()["now_ns"] >= end_ns)
         self.player.post("time", action="stop", value=end_ns / 1e9)
 
     def click(self, *selectors: str) -> None:

@@ -113,7 +113,7 @@ def test_a_crash_at_the_next_vote_leaves_participants_in_doubt_until_the_restart
         page.wait_for_text(".item", "in doubt")
 
         page.click("#faults button")
-        wait_for(lambda: not page.texts(".node.in-doubt"))
+        page.run_until(lambda: not page.texts(".node.in-doubt"))
         page.click("#finish")
         assert player.result()[0] == 0
     [fault] = tomllib.loads(Path("two-phase-commit-played.toml").read_text())["faults"]
