@@ -15,6 +15,7 @@ from chaosctl.analysis.history.files.findings import Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.metrics import measures_damage
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.harms import found_harms
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.answers import CONSISTENCY, DOWNTIME, FAULT
@@ -58,7 +59,7 @@ def further_rows(summary: Summary) -> list[tuple[SummaryRow, Tone]]:
     for row in dict.fromkeys(summary.rows):
         if row.name in (CONSISTENCY, DOWNTIME, AVAILABILITY):
             continue
-        if row.name == FAULT and fault_count == 1:
+        if row.name == FAULT and fault_count == 1 and blame_of(run).causes:
             continue  # The sentence and the picture name it.
         if row.result != Verdict.PASS:
             rows.append(row)

@@ -31,6 +31,7 @@ from chaosctl.reports.html.plots import Scale
 from chaosctl.reports.html.sequence import figure_of_run
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.searches.search_result import read_search_result
+from chaosctl.reports.summary.incidents import comparison_table
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.timeline.facts import LEFT_OUT, Fact, fact_rows
 from chaosctl.reports.timeline.steps import step_headings
@@ -131,6 +132,7 @@ def _run_page(run: StoredRun) -> str:
         operations=operations,
         availability=plots.availability_spans(run.recording, scale),
         availability_by_node=plots.availability_by_node(run.recording, scale),
+        compared_data=comparison_table(run, UNICODE),
         evidence=zip(explanations, drawings, strict=True),
         logs=merged_logs(run, MAX_LOG_LINES),
         folder=printable(str(run.folder)),

@@ -19,6 +19,7 @@ from chaosctl.analysis.history.leadership import known_until_ns, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import damage_seen_ns
+from chaosctl.faults.wording import NO_ROLES
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.details.tables import overall_value
@@ -116,7 +117,7 @@ def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: S
 
 def _fault_episode(recording: Recording, fault: FaultPeriod, *, is_blamed: bool) -> _Episode:
     clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
-    labels = [clause, affected_nodes(fault.row)]
+    labels = [clause, fault_clause(fault.row, recording.info.nodes, NO_ROLES), affected_nodes(fault.row)]
     if is_blamed:
         labels = [*(f"blamed: {label}" for label in labels if label), "blamed"]
     return _Episode(fault.start_ns, fault.end_ns, labels, is_blamed)
@@ -145,7 +146,9 @@ def _leader_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:
             else:
                 row.append(_Episode(start_ns, end_ns, [label]))
     for number, row in enumerate(rows):
-        yield Track("leader", "also leader" if number else "leader", _labelled_bars(row, scale))
+        # A name beside a short bar would seem to say that this node still leads there.
+        bars = [bar if bar.label_place == "inside" else bar._replace(label="") for bar in _labelled_bars(row, scale)]
+        yield Track("leader", "also leader" if number else "leader", bars)
 
 
 def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:

@@ -44,7 +44,8 @@ def test_a_split_brain_is_told_without_scrolling(open_page, simulated):
         assert words in overview.text
 
     partition = browser.find_element(By.CSS_SELECTOR, ".of-fault rect").rect
-    lost = browser.find_element(By.CLASS_NAME, "of-damage").find_elements(By.TAG_NAME, "rect")
+    (track,) = (each for each in browser.find_elements(By.CLASS_NAME, "of-damage") if "lost" in each.text)
+    lost = track.find_elements(By.TAG_NAME, "rect")
     assert partition["x"] <= lost[0].rect["x"] < lost[-1].rect["x"] <= partition["x"] + partition["width"]
 
 
