@@ -118,13 +118,6 @@ def test_loss_of_the_network_is_listed(tmp_path):
     assert any(line.startswith("[network] loses") for line in lines)
 
 
-@pytest.mark.conformance
-def test_chart_of_operations_rings_each_lost_write(simulated):
-    run = simulated("split-brain/two-three-both-serve")
-    rings = re.search('<g class="points lost">(.*?)</g>', page.render(run), re.DOTALL)[1]
-    assert len(re.findall(r"sent (?:deposit|withdraw).*?: ok", rings)) == run.metrics.value("lost-writes") > 0
-
-
 def lines_of(run):
     return [f"{time_ns // MS} {text}" for time_ns, text, *_ in facts_of(run)]
 

@@ -43,11 +43,13 @@ def cards_of(summary: Summary) -> list[AnswerCard]:
     is_damaged = any(harm.damage for harm in found_harms(run))
     availability = overall_value(run, AVAILABILITY)
     has_failed_requests = availability is not None and availability.value is not None and availability.value < 1
-    return [
+    cards = [
         _card(summary, CONSISTENCY, "red" if is_damaged else ""),
         _card(summary, DOWNTIME, "amber" if _was_down(run) else ""),
-        _card(summary, AVAILABILITY, "amber" if has_failed_requests else ""),
     ]
+    if not run.recording.info.setup.is_counterexample:  # The model checker has no load and no timeouts.
+        cards.append(_card(summary, AVAILABILITY, "amber" if has_failed_requests else ""))
+    return cards
 
 
 def further_rows(summary: Summary) -> list[tuple[SummaryRow, Tone]]:

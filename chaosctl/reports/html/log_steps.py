@@ -86,7 +86,7 @@ class _Steps:
                 # The message got its arrow when it was sent. Only a surprising arrival gets a second one.
                 if is_duplicate or message.is_late:
                     remark = "duplicate" if is_duplicate else "arrives only now"
-                    yield replace(self._of_message(message), time_ns=time_ns, remark=remark, is_marked=True)
+                    yield replace(self._of_message(message), time_ns=time_ns, remark=remark, is_hit=True)
             case FaultRow():
                 yield from self._notes.of_fault(entry)
             case Emitted():

@@ -126,6 +126,7 @@ def _run_page(run: StoredRun) -> str:
         scale=scale,
         cards=cards.cards_of(summary),
         further_rows=cards.further_rows(summary),
+        has_failed_check=bool(failed_checks(run)),
         has_plot=_has_plot(run.recording),
         tracks=tracks.tracks_of(run, fault_timeline, scale),
         faults_left_out=max(0, len(phases.faults) - tracks.MAX_FAULTS),

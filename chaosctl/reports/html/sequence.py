@@ -234,9 +234,8 @@ def _row(row: DiagramRow, diagram: Diagram) -> _PageRow:
 def _css_classes(row: DiagramRow) -> str:
     step = row.step
     if isinstance(step, Arrow):
-        # A marked arrow is evidence, unless a fault has hit it: it is then lost, or has a remark such as "duplicate".
-        mark = "hit" if step.remark or step.lost else "marked"
-        classes = {"answer": step.is_answer, mark: step.is_marked, "lost": step.is_lost_to_all}
+        classes = {"answer": step.is_answer, "hit": step.is_hit, "lost": step.is_lost_to_all}
     else:
-        classes = {"across": not step.lifelines and not row.is_gap, "evidence": step.is_evidence}
+        classes = {"across": not step.lifelines and not row.is_gap}
+    classes["evidence"] = step.is_evidence
     return " ".join(name for name, applies in classes.items() if applies)

@@ -74,7 +74,7 @@ class Arrows:
             label=words,
             remark="this write is later lost" if index in self._excerpt.lost_writes else "",
             is_answer=True,
-            is_marked=index in self._excerpt.scope.evidence.calls,
+            is_evidence=index in self._excerpt.scope.evidence.calls,
             is_distinct=True,
             rank=rank,
             operation=index,
@@ -202,4 +202,4 @@ def _with_fate_of(message: TracedMessage, arrow: Arrow) -> Arrow:
 
 def _with_remark(arrow: Arrow, remark: str, time_ns: int) -> Arrow:
     """Return a marked arrow that shows one moment of a message, and so takes no time itself."""
-    return replace(arrow, time_ns=time_ns, arrived_ns=time_ns, remark=remark, is_marked=True)
+    return replace(arrow, time_ns=time_ns, arrived_ns=time_ns, remark=remark, is_hit=True)

@@ -89,7 +89,7 @@ class CounterexampleDiagram:
             receivers=(taken.node,),
             label=request_words(call) if call else self._message_words(message),
             remark="duplicate" if is_duplicate else lateness,
-            is_marked=is_duplicate,
+            is_hit=is_duplicate,
             is_answer=message.in_reply_to is not None,
             transaction=work_id(self._info, body_of(message)),
         )
@@ -140,7 +140,7 @@ class CounterexampleDiagram:
             label=answer_words(call),
             remark=request_words(call) if len(self._calls) > 1 else "",
             is_answer=True,
-            is_marked=any(each.index in self._cited_operations for each in call.rows),
+            is_evidence=any(each.index in self._cited_operations for each in call.rows),
         )
 
     def _message_words(self, row: MessageRow) -> str:

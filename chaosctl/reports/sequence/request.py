@@ -110,7 +110,7 @@ def _arrow(hop: Hop) -> Arrow:
         label=printable(hop.label, MAX_LABEL_CHARS),
         lost=frozenset([hop.receiver] if hop.is_lost else []),
         remark=printable(_remark(hop)),
-        is_marked=hop.fault is not None,
+        is_hit=hop.fault is not None,
         is_answer=hop.is_answer,
         is_distinct=True,
         rank=_rank(hop),

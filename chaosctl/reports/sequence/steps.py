@@ -79,8 +79,10 @@ class Arrow(_Step):
     """The receivers that it did not reach."""
     remark: str = ""
     """What happened to it, such as "delayed"."""
-    is_marked: bool = False
-    """Whether a fault hit it, or it is the evidence of a failure."""
+    is_hit: bool = False
+    """Whether a fault hit it."""
+    is_evidence: bool = False
+    """Whether it is the evidence of a failure."""
     is_answer: bool = False
     is_periodic: bool = False
     """Whether it is a heartbeat or a poll."""

@@ -213,5 +213,5 @@ def test_reports_draw_an_operation_that_missed_it_and_not_the_election():
     assert "vote" not in diagram.replace("voter", "")
 
     CliRunner().invoke(app, ["report", "--html"])
-    header = Path("results/crash/latest/report.html").read_text(encoding="utf-8").partition("<figure")[0]
+    header = Path("results/crash/latest/report.html").read_text(encoding="utf-8").partition('class="story"')[0]
     assert "which was down" in header

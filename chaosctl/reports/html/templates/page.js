@@ -92,7 +92,7 @@
       ...(row.senders ? arrowShapes(row, x) : (row.on ?? []).map((at) => noteShape(row.kind, x(at)))),
       ...lines.map((line, number) => element("text", { class: "words", x: left, y: baseline - extra + LINE * number }, line)),
     );
-    if (group.matches(".marked, .evidence, .is-violation")) group.append(path("head", `M${LEFT - 3} ${top + 2}h3v${height - 4}h-3z`));
+    if (group.matches(".evidence, .is-violation")) group.append(path("head", `M${LEFT - 3} ${top + 2}h3v${height - 4}h-3z`));
     return [group, height];
   }
 
