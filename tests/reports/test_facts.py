@@ -258,7 +258,8 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
         return console.file.getvalue()
 
     limits = dict.fromkeys([printed(screen.render), printed(full.render), markdown.render(run)], MAX_FACTS)
-    limits[page.render(run)] = page.MAX_TIMELINE_LINES  # Its timeline scrolls.
+    below_the_plot = page.render(run).partition('class="story"')[2]
+    limits[below_the_plot] = page.MAX_TIMELINE_LINES  # Its timeline scrolls.
     for text, limit in limits.items():
         shown = len(re.findall("n1 (crashes|restarts)", text))
         assert 0 < shown < limit
