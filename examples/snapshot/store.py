@@ -45,9 +45,11 @@ def take_snapshot():
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
+        body = values.get(self.path, "").encode()
         self.send_response_only(200 if self.path in values else 404)
+        self.send_header("Content-Length", str(len(body)))  # Otherwise a response that a crash cuts off looks whole.
         self.end_headers()
-        self.wfile.write(values.get(self.path, "").encode())
+        self.wfile.write(body)
 
     def do_PUT(self):
         value = self.rfile.read(int(self.headers["Content-Length"])).decode()
