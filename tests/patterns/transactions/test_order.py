@@ -71,7 +71,6 @@ def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
             ("outbox", "no-dedup", "single-effect"),
             ("outbox", "mark-first", "reconciles-exactly"),
             ("outbox", "no-compensation", "eventual-atomicity"),
-            ("outbox", "send-before-commit", "eventual-atomicity"),
             ("message-transaction", "no-dedup", "single-effect"),
             ("message-transaction", "no-check", "nothing-left"),
         ]
@@ -82,6 +81,14 @@ def test_variant_fails_with_orders_too(pattern, broken, check, simulate):
     extra = LOSSY_NETWORK if broken != "unlogged-decision" else []
     runs = (simulate(f"{pattern}/order-crash", seed=seed, overrides=[*variant, *extra]) for seed in range(1, 7))
     assert any(check in failure_names(run.finished.verdict) for run in runs)
+
+
+@pytest.mark.conformance
+def test_sending_before_the_commit_fails_with_orders_if_a_crash_comes_between(simulate):
+    crash = '{ kind = "crash", when = { point = "resource-manager.send.deliver:post" }, restart_after = "200ms" }'
+    overrides = ["system.broken=send-before-commit", "system.options.reconcile=1h", f"faults=[{crash}]"]
+    run = simulate("outbox/order-crash", overrides=overrides)
+    assert "eventual-atomicity" in failure_names(run.finished.verdict)
 
 
 @pytest.mark.parametrize("seed", every_third([1, 2, 3]))

@@ -10,9 +10,10 @@ class SendsBeforeCommit(ResourceManager):
 
     violates = "eventual-atomicity"
 
-    async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (the bug)
-        """Send the message at once, instead of saving it in the transaction."""
+    async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:
+        """Send the message at once, without waiting for the transaction to commit."""
         await self.hand_over(message)
+        await super().enqueue(transaction, message)
 
 
 class IgnoresInbox(ResourceManager):
