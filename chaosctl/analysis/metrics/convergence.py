@@ -48,7 +48,7 @@ class ConvergenceTime:
 
     - A store that is checked for linearizability gets exactly 0, if no read missed a write and it reports no versions.
     - Without versions, the bounds follow a write from the grace period only until the load ends, or its last miss.
-    - A transfer is timed from its first commit to its last.
+    - A transfer is timed from its first commit to its last. Duplicates do not count.
     - An order is timed until it is settled, and damaged data until it is repaired.
     - A phase counts only its own part of the time. If a fault ends at 2.3 s in this example, `after` gets 0.1 s.
     - The value is a lower bound if a write never became visible.

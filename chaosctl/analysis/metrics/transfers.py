@@ -25,7 +25,7 @@ from chaosctl.analysis.history.event_types.transactions import Committed
 from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.spans import Span
-from chaosctl.analysis.history.transactions import transactions_of, transfer_id_of
+from chaosctl.analysis.history.transactions import DistributedTransaction, transactions_of, transfer_id_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, ShareSample, shares_by_phase
 from chaosctl.analysis.metrics.needs import AUDITS, AnyOf
 
@@ -90,21 +90,45 @@ def transfers_of(observed: Observed) -> Iterator[Transfer]:
     """Yield each transfer that a node committed."""
     transactions = transactions_of(observed.recording)
     for global_id, transaction in transactions.items():
-        commits = transaction.events_of_type(Committed)
+        commits = _first_commits(transaction)
         is_compensation_or_repair = transfer_id_of(global_id) != global_id
         if is_compensation_or_repair or not commits:
             continue
         compensation = transactions.get(f"{global_id}/back")
-        compensating_commits = compensation.events_of_type(Committed) if compensation else []
+        compensating_commits = _first_commits(compensation) if compensation else []
 
         times_ns = [event.time for event in commits + compensating_commits]
         # A transfer that neither committed everywhere nor was undone stays partial until the end of the run.
         completed_ns = max(times_ns) if compensating_commits or transaction.is_committed else None
+        if not compensating_commits and _lacks_its_source(transaction):
+            completed_ns = _repaired_ns(global_id, transactions)
         yield Transfer(
             commits=commits + compensating_commits,
             partly_committed=observed.interval(min(times_ns), completed_ns),
             undone_ns=min((event.time for event in compensating_commits), default=None),
         )
+
+
+def _first_commits(transaction: DistributedTransaction) -> list[Committed]:
+    """Return each node's first commit. A duplicate does damage, but the transfer was complete without it."""
+    first: dict[str, Committed] = {}
+    for commit in transaction.events_of_type(Committed):
+        first.setdefault(commit.node, commit)
+    return list(first.values())
+
+
+def _lacks_its_source(transaction: DistributedTransaction) -> bool:
+    """Return whether money has arrived that no node has sent. Without a decision, no event names that participant."""
+    effects = transaction.effects or {}
+    return not transaction.decisions and sum(effects.values()) > 0
+
+
+def _repaired_ns(global_id: str, transactions: dict[str, DistributedTransaction]) -> int | None:
+    times_ns = []
+    for other_id, other in transactions.items():
+        if other_id != global_id and transfer_id_of(other_id) == global_id:
+            times_ns += [commit.time for commit in _first_commits(other)]
+    return max(times_ns, default=None)
 
 
 def _reports_transactions(observed: Observed) -> bool:
