@@ -23,6 +23,7 @@ from chaosctl.reports.sequence.steps import Note, NoteKind, StepRank
 from chaosctl.reports.sequence.threads import Emitted, Entry, TracedMessage, work_id
 from chaosctl.reports.sequence.words import circumstances_of, event_words, words_for
 from chaosctl.reports.wording.fault_text import describe_fault
+from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_MS
 
@@ -125,6 +126,9 @@ class Notes:
         if row.fault.targets_certain_messages(fault.row) or row.fault.is_instant or not row.fault.target_kinds():
             return None
         subject = row.fault.noun_phrase()
+        others = [each for each in self._faults.values() if each is not fault and each.row.kind == row.kind]
+        if any(each.start_ns < row.time < each.end_ns for each in others):
+            subject += f" that began at {time_text(fault.start_ns)}"
         text = printable(f"{subject[0].upper()}{subject[1:]} {row.fault.end_verb}{by_whom}")
         return Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
 

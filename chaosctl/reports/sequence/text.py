@@ -206,7 +206,9 @@ class _Layout:
             line.write(left - len(words) - 1, f"{words} ")
             return [str(line)]
 
-        max_lines = None if self._diagram.is_whole else MAX_LINES_PER_ROW
+        # A remark such as "(delayed)" comes last, and may be the only sign of a fault.
+        has_remark = isinstance(row.step, Arrow) and row.step.remark
+        max_lines = None if self._diagram.is_whole or has_remark else MAX_LINES_PER_ROW
         parts = wrap(words, room, max_lines=max_lines, placeholder="...", break_on_hyphens=False)
         lines = [line, *(self.lifelines(row) for _ in parts[1:])]
         for target, part in zip(lines, parts, strict=False):  # Without words, there is still one line.
