@@ -1,6 +1,7 @@
 """A report states the damage that happened, with its true amount, and no other."""
 
 import tomllib
+from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -87,6 +88,28 @@ def test_expected_damage_has_no_tick_but_its_absence_has_one(simulate):
 
 
 @pytest.mark.thorough
-def test_marking_a_message_first_does_no_damage_without_a_fault(simulate):
-    run = simulate("outbox/mark-first", overrides=["faults=[]", "system.options.reconcile=100ms"])
+@pytest.mark.parametrize("experiment", ["outbox/mark-first", "outbox/send-before-commit"])
+def test_a_wrong_order_of_steps_does_no_damage_without_a_fault(simulate, experiment):
+    run = simulate(experiment, overrides=["faults=[]", "system.options.reconcile=100ms"])
     assert run.verdict == "pass", run.why
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("experiment", "is_partial"), [("outbox/no-dedup", False), ("outbox/send-before-commit", True)]
+)
+def test_only_a_transfer_that_lacks_a_commit_stays_partially_committed(simulate, experiment, is_partial):
+    lag = simulate(experiment).finished.metrics.find("convergence-time")
+    assert lag.is_lower_bound == is_partial
+    assert (lag.value > 0.2) == is_partial  # The crashed node is down for 0.2 s.
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("experiment", "denial"),
+    [("two-phase-commit/heur-commit", "caught no transaction"), ("eventual/volatile-hints", "may be lost")],
+)
+def test_damage_is_told_in_one_block_that_no_row_contradicts(simulate, experiment, denial):
+    rows = summary_of(stored(simulate(experiment))).rows
+    assert not any(denial in row.text for row in rows)
+    assert [name for name, _ in groupby(row.name for row in rows)][:3] == ["consistency", "fault", "downtime"]

@@ -65,15 +65,15 @@ def harm_rows(run: StoredRun) -> list[SummaryRow]:
     is_proven = Verdict.worst(results) is Verdict.PASS and run.recording.complete
     harms = found_harms(run)
 
-    rows = _forbidden_harm_rows(run, [harm for harm in harms if harm.check])
+    rows = []
     for harm in harms:
         if not harm.check:
             rows.append(SummaryRow(CONSISTENCY, printable(harm.text), _why_tolerated(run, harm, is_proven=is_proven)))
+    if forbidden := [harm for harm in harms if harm.check]:
+        return _above_last_faults(_forbidden_harm_rows(run, forbidden), rows + _overlap_of_leaders(run))
+
     if may_hide_loss(run):
         rows.append(SummaryRow(CONSISTENCY, "writes may be lost", "later writes would hide that"))
-
-    if any(harm.check for harm in harms):
-        return rows + _overlap_of_leaders(run)
     if is_proven:
         rows += _ruled_out_rows(run, has_harm=bool(harms), has_checks=bool(results))
     else:
@@ -82,10 +82,14 @@ def harm_rows(run: StoredRun) -> list[SummaryRow]:
     return rows + _overlap_of_leaders(run)
 
 
+def _above_last_faults(rows: list[SummaryRow], further: list[SummaryRow]) -> list[SummaryRow]:
+    """Insert further rows of consistency after the last one, so that they need no second heading."""
+    end = max(number for number, row in enumerate(rows, 1) if row.name == CONSISTENCY)
+    return [*rows[:end], *further, *rows[end:]]
+
+
 def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[SummaryRow]:
     """Return a row for each harm. Harms with the same causes stand together above them, and other faults follow."""
-    if not harms:
-        return []
     blame = blame_of(run)
     texts_by_faults: dict[tuple[SummaryRow, ...], list[str]] = {}
     for harm in harms:
@@ -243,7 +247,7 @@ def _faults_text(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     counts: Counter[str] = Counter()
     for fault in faults:
         row = fault.row
-        counts[row.name if row.name != row.kind else fault_clause(row, recording.info.nodes, NO_ROLES)] += 1
+        counts[row.name if row.fault.name else fault_clause(row, recording.info.nodes, NO_ROLES)] += 1
     if len(counts) > MAX_NAMED_FAULTS:
         counts = Counter(fault.row.kind for fault in faults)
     return printable("; ".join(name if count == 1 else f"{name} ({count} times)" for name, count in counts.items()))

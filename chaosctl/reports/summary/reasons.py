@@ -64,7 +64,8 @@ def reasons_of(run: StoredRun, *, names_checks: bool = True) -> Iterator[str]:
     if failed:
         yield from file_call_sentences(run)
         yield from power_cut_sentences(run)
-    yield from why_no_takeover(run.recording)
+    if not any(harm.check for harm in found_harms(run)):  # Below a finding, it would seem to explain the damage.
+        yield from why_no_takeover(run.recording)
     if not failed:  # They would distract from the incident of a failed check, and the list of facts has them too.
         yield from _failed_handovers(run.recording)
     yield from likely_causes(run)
