@@ -24,6 +24,7 @@ from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_
 from chaosctl.analysis.history.event_types.runner import (
     Died,
     Exited,
+    FileStepSeen,
     NoInitOk,
     Ready,
     RecoveredLate,
@@ -35,6 +36,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.refusals import lasting_refusals
 from chaosctl.analysis.verdict.advice import error_text, too_few_answers
 from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 from chaosctl.support.text import abbreviate, as_sentence
 from chaosctl.support.units import NS_PER_S, to_ns
@@ -68,7 +70,7 @@ class Progress:
             return untested("The recording is incomplete, so this check has no result.")
 
         # Causes come before their effects: a dead database makes a node exit, and a node that exits does not serve.
-        causes = (_find_dead_server, _find_failed_exit, _find_hung_restart)
+        causes = (_find_dead_server, _find_slowed_recovery, _find_failed_exit, _find_hung_restart)
         for find in (*causes, find_outage, _find_silent_node, _find_lasting_refusal, _find_garbled_answer):
             if finding := find(recording):
                 return finding
@@ -116,6 +118,26 @@ def _find_dead_server(recording: Recording) -> CheckResult | None:
             advice = "See its stderr.log, or raise its start_timeout."
             return untested(f"chaosctl could not start the server {failed_start.node} again.").with_advice(advice)
     return None
+
+
+def _find_slowed_recovery(recording: Recording) -> CheckResult | None:
+    """Find restarts that timed out amid file calls. Each waits for chaosctl, which takes long on a busy machine."""
+    exits = _failed_exits(recording)
+    if not exits or not describe_disturbance(recording):
+        return None
+    if not all(event.has_timed_out and _was_making_file_calls(recording, event) for event in exits):
+        return None
+    why = f"{exits[0].node} was still recovering its files at its start_timeout, and the machine was busy."
+    return untested(why).with_advice("Repeat on an idle machine, or raise start_timeout.")
+
+
+def _was_making_file_calls(recording: Recording, ended: Exited) -> bool:
+    """A call is recorded whenever its count doubles, so steady calls leave an event in the last half of their time."""
+    starts_ns = [start.time for start in events_of(recording, Started) if start.node == ended.node]
+    started_ns = max((time_ns for time_ns in starts_ns if time_ns < ended.time), default=0)
+    halfway_ns = (started_ns + ended.time) // 2
+    calls = [call for call in events_of(recording, FileStepSeen) if call.node == ended.node]
+    return any(halfway_ns <= call.time <= ended.time for call in calls)
 
 
 def _find_failed_exit(recording: Recording) -> CheckResult | None:

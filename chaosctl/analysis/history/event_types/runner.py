@@ -92,6 +92,8 @@ class Exited(RunnerEvent):
     """
     was_starting: bool = False
     """Whether the node was still starting up."""
+    has_timed_out: bool = False
+    """Whether its program was still running, and the adapter gave up on it at `start_timeout`."""
     error: str = ""
     """The line of stderr that most likely gives the cause."""
     bug: str | None = None

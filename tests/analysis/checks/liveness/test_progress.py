@@ -36,6 +36,26 @@ def test_an_exit_fails_unless_a_fault_caused_it_or_the_file_allows_it(events, ma
     assert result.why.startswith(why)
 
 
+@pytest.mark.parametrize(
+    ("last_write_ms", "has_timed_out", "is_busy", "verdict"),
+    [
+        (700, "true", True, "unknown"),
+        (300, "true", True, "fail"),
+        (700, "false", True, "fail"),
+        (700, "true", False, "fail"),
+    ],
+)
+def test_a_recovery_that_a_busy_machine_slows_down_is_no_hang(last_write_ms, has_timed_out, is_busy, verdict):
+    events = (
+        "@200 !n2 started incarnation=1; "
+        f'@{last_write_ms} !n2 file_step_seen step=["write","wal","","recovery."] count=1024; '
+        f"{RESTART_FAILED} has_timed_out={has_timed_out}"
+    )
+    if is_busy:
+        events += f"; @900 !runner rate_not_kept late=27 due=853 lag_ns={340 * MS}"
+    assert RecordingBuilder(events).call("read", 0, 5).check("progress").result == verdict
+
+
 @pytest.mark.parametrize(("server", "valid"), [("n2", "unknown"), ("n1", "fail")])
 def test_an_application_is_not_blamed_for_a_server_that_cannot_start_again(server, valid):
     run = RecordingBuilder(f"{EXITED} expected=true; {RESTART_FAILED}", tolerates_exits=True, server_nodes=(server,))
