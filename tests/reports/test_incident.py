@@ -80,3 +80,19 @@ def test_every_kind_of_fault_can_be_told_in_the_past_tense(kind):
     keys = tomllib.loads(f'fault = {{ kind = "{kind}", {fault_class.example} }}')["fault"]
     row = FaultRow(time=0, occurrence=0, name="x", fault=fault_class(**keys), phase="applied", targets=["n1"])
     assert "was injected" not in past_fault_clause(row, ["n1", "n2"], {}), "add its verb to PAST_TENSE"
+
+
+@pytest.mark.parametrize(
+    ("crashed", "touched", "opening"),
+    [
+        ("n1 n1 n1 n1", 0, "n1 crashed 4 times,"),
+        ("n1 n1 n1 n1", 1, "Amid other faults (loss), n1 crashed 4 times,"),
+        ("n1 n2 n1 n2", 0, "4 faults hit the system (crash; the whole run had 5),"),
+        ("n1 n2 n1 n2", 1, "5 faults were injected (crash, loss),"),
+    ],
+)
+def test_some_of_many_faults_are_never_told_as_all_that_were_injected(store, crashed, touched, opening):
+    builder = RunBuilder().call(0, 5).fault(10, 20, "loss", touched=touched)
+    for number, node in enumerate(crashed.split(), start=1):
+        builder.fault(100 * number, 100 * number + 50, "crash", targets=[node], touched=1)
+    assert summary_of(store(builder, {"verdict": "pass"})).sentence.startswith(opening)

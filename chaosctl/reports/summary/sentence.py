@@ -21,6 +21,7 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.wording import NO_ROLES
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.harms import FoundHarm, failed_checks, found_harms
 from chaosctl.reports.sequence.diagram import Diagram
@@ -125,12 +126,26 @@ def _told_faults(faults: Sequence[FaultPeriod]) -> Sequence[FaultPeriod]:
 
 
 def _faults_clause(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
-    told = _told_faults(faults)
-    if not told:
-        return f"{len(faults)} faults were injected ({_kinds(faults)})"
+    """Tell these faults, which may be only some of the run's."""
+    stops = [fault for fault in faults if fault.row.fault.stops_node_as]
+    stop_clauses = {_describe_briefly(recording, fault) for fault in stops}
+    if told := _told_faults(faults):
+        clause = _describe_all(recording, told)
+    elif len(stop_clauses) == 1:
+        told = stops
+        clause = f"{stop_clauses.pop()} {len(stops)} times"
+    else:
+        return _count_clause(recording, faults)
     if others := [fault for fault in faults if fault not in told]:
-        return f"amid {len(others)} other faults ({_kinds(others)}), {_describe_all(recording, told)}"
-    return _describe_all(recording, told)
+        return f"amid other faults ({_kinds(others)}), {clause}"
+    return clause
+
+
+def _count_clause(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
+    total = len(Phases.of(recording).faults)
+    if len(faults) == total:
+        return f"{total} faults were injected ({_kinds(faults)})"
+    return f"{len(faults)} faults hit the system ({_kinds(faults)}; the whole run had {total})"
 
 
 def _kinds(faults: Sequence[FaultPeriod]) -> str:
@@ -153,8 +168,17 @@ def _describe(recording: Recording, fault: FaultPeriod) -> str:
     node, _, point = row.point.partition("/")
     if row.targets != [node] or recording.info.has_real_programs:
         return clause
-    loss = row.fault.loss_phrase() if isinstance(row.fault, Crash) else ""
+    loss = _loss_phrase(fault)
     return f"{clause.removesuffix(loss)} {point_words(point)}{loss}"
+
+
+def _describe_briefly(recording: Recording, fault: FaultPeriod) -> str:
+    """Return a clause such as "n2 crashed", without the node's role and without what its disk lost."""
+    return past_fault_clause(fault.row, recording.info.nodes, NO_ROLES).removesuffix(_loss_phrase(fault))
+
+
+def _loss_phrase(fault: FaultPeriod) -> str:
+    return fault.row.fault.loss_phrase() if isinstance(fault.row.fault, Crash) else ""
 
 
 # How the system reacted.
