@@ -120,18 +120,21 @@ class Files:
                         yield end["time"], f"{nodes}.* {verb}s?$" if verb else f"{kind}.* (ends|heals)$"
 
     def check_outage(self, time, f, nodes, length):
-        """Check "not served for `length`", or "served again" if there is no length."""
+        """Check "not served for `length` s", or "served again" if there is no length."""
         calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         answers = [call["end"] for call in calls if call.get("is_in_time")]
         if length is None:
             assert time in answers
             return
+        numbers_ns = [float(number) * 1000 * MS for number in re.findall(r"[\d.]+", length)]
+        low = 0 if length.startswith("under") else numbers_ns[0]
+        high = float("inf") if length.startswith("at least") else numbers_ns[-1]
         rounding_ns = 5 * MS  # The length is shown in hundredths of a second.
         next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
-        assert length <= next_answer - time + rounding_ns, "no answer interrupts it"
+        assert low <= next_answer - time + rounding_ns, "no answer interrupts it"
         assert any(call["due"] <= time <= call["end"] for call in calls), "it begins with a client that asks"
         failures = [call["due"] for call in calls if not call.get("is_in_time") and time <= call["end"] < next_answer]
-        assert nodes or length + rounding_ns >= max(failures, default=time) - time, "it lasts until the last failure"
+        assert nodes or high + rounding_ns >= max(failures, default=time) - time, "it lasts until the last failure"
 
     def check_share(self, start, end, f, nodes, percent):
         """Check "55 % are served until". Operations under way at either end may count on the other side of it."""

@@ -45,10 +45,9 @@ def check_every_line(folder):
         files.check_leaders(time, re.findall(r"(\w+) \(leader\)", matching[0][1]))
 
     for time, text in lines:
-        outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (\S+) (m?s))'
-        if match := re.fullmatch(outage, text.replace("at least ", "")):
-            f, nodes, number, unit = match.groups()
-            length = number and float(number) * {"ms": 1e6, "s": 1e9}[unit]
+        outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (.+) s)'
+        if match := re.fullmatch(outage, text):
+            f, nodes, length = match.groups()
             files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
         elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
             percent, f, nodes, until = match.groups()

@@ -27,7 +27,7 @@ from chaosctl.reports.timeline.outages import (
     outages_of_some_clients,
 )
 from chaosctl.reports.wording.fault_text import occurrence_name
-from chaosctl.reports.wording.formatting import format_measured
+from chaosctl.reports.wording.formatting import format_measured, uncertainty_text
 from chaosctl.support.units import NS_PER_S
 
 
@@ -94,9 +94,12 @@ def further_outages(recording: Recording) -> Iterator[OutageRow]:
         )
 
 
-def outage_text(recording: Recording, outages: Sequence[OutageEstimate]) -> str:
-    """Return the length of the longest of these outages, or "" if none is notable."""
-    return format_measured(downtime_of(outages, demand_of(recording).phases), "s") if notable_outages(outages) else ""
+def outage_text(recording: Recording, outages: Sequence[OutageEstimate], *, at_least: str = ">=") -> str:
+    """Return the length of the longest of these outages as the summary words it, or "" if none is notable."""
+    if not notable_outages(outages):
+        return ""
+    downtime = downtime_of(outages, demand_of(recording).phases)
+    return uncertainty_text(downtime) or format_measured(downtime, "s", at_least=at_least)
 
 
 def clients_text(recording: Recording, f: str, homes: Collection[str]) -> str:

@@ -12,6 +12,8 @@ from chaosctl.reports.html import log, page
 from chaosctl.reports.html.compare_table import variant_table
 from chaosctl.reports.html.plots import Scale, availability_spans
 from chaosctl.reports.html.tracks import tracks_of
+from chaosctl.reports.summary.answers import downtime_rows
+from chaosctl.reports.timeline.facts import facts_about_clients
 from chaosctl.search.compare.document import as_document
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
@@ -102,3 +104,14 @@ def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
     rare = [make_result(seed, overdrawn__all=5 if seed == 3 else 0) for seed in range(9)]
     overdrawn = variant_table(as_document(comparison_of(rare, rare)), {}).groups["Consistency"][-1]
     assert [(cell.text, cell.spread, cell.tone) for cell in overdrawn.cells] == [("0", "0 to 5", "red")] * 2
+
+
+@pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [0, 500, 2000, 2100, 4000, 4500], range(0, 2500, 50)])
+def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
+    builder = RunBuilder().fault(1000, 3000)
+    for at_ms in calls_ms:
+        builder.call(at_ms, 5, "info" if 1000 <= at_ms < 3000 else "ok")
+    run = store(builder, {"verdict": "pass"})
+    length = downtime_rows(run)[0].number
+    assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
+    assert next(facts_about_clients(run.recording)).text.endswith("for " + length.replace(">=", "at least"))
