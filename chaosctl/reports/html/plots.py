@@ -95,6 +95,8 @@ class LatencyPlot:
     groups: list[PointGroup]
     ticks: list[tuple[float, str]]
     timeout_y: float | None
+    probe_count: int
+    """The probes are not drawn, but checks count them, so their totals may exceed those of the plot."""
 
     @property
     def is_thinned(self) -> bool:
@@ -123,7 +125,8 @@ def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
         ticks.append((NOT_SENT_Y, "not sent"))
     timeout_ns = recording.info.timeout * NS_PER_S
     timeout_y = axis.y(timeout_ns) if timeout_ns <= 10**axis.high_power else None
-    return LatencyPlot(groups, ticks, timeout_y)
+    probe_count = sum(row.probe for row in recording.operations if row.type == "invoke")
+    return LatencyPlot(groups, ticks, timeout_y, probe_count)
 
 
 class PlotPoint(NamedTuple):
