@@ -115,3 +115,9 @@ def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     length = downtime_rows(run)[0].number
     assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
     assert next(facts_about_clients(run.recording)).text.endswith("for " + length.replace(">=", "at least"))
+
+
+@pytest.mark.parametrize(("verdict", "as_expected"), [("fail", True), ("fail", False), ("unknown", False)])
+def test_only_an_unmet_expectation_stands_out(store, verdict, as_expected):
+    html = page.render(store(RunBuilder().call(0, 5), {"verdict": verdict, "as_expected": as_expected}))
+    assert ('class="chip unexpected"' in html) != as_expected
