@@ -81,7 +81,7 @@ class ValueCell(NamedTuple):
 
 
 class ValueRow(NamedTuple):
-    """A metric, or the failed checks. `phase` is empty for the whole run."""
+    """A metric, or the failed checks. `phase` is empty if the table shows the metric only for the whole run."""
 
     label: str
     phase: str
@@ -180,8 +180,10 @@ def _groups(document: CompareDocument) -> dict[str, list[ValueRow]]:
     columns = document["columns"]
     groups: dict[str, list[ValueRow]] = {name: [] for name in (*METRICS_BY_GROUP, COST)}
     groups["Consistency"].append(ValueRow("failed checks", "", [_failed_checks_cell(column) for column in columns]))
-    for metric in _shown_metrics(document):
-        phase = "" if metric["phase"] == "all" else PHASE_LABELS[metric["phase"]]
+    shown = _shown_metrics(document)
+    shown_by_phase = {metric["metric"] for metric in shown if metric["phase"] != "all"}
+    for metric in shown:
+        phase = PHASE_LABELS[metric["phase"]] if metric["metric"] in shown_by_phase else ""
         cells = [_value_cell(metric, number, document) for number in range(len(columns))]
         groups[_group_of(metric["metric"])].append(ValueRow(compare_text.slice_label(metric, columns), phase, cells))
 

@@ -192,8 +192,8 @@ class _Narrator:
         wording, other_wording = _wording(contrast.metric_name, one), _wording(contrast.metric_name, other)
         deed = wording.full.format(value, s=plural(one.value["median"], ""))
         deed = join_nonempty(" ", deed, _scope_text(row))
-        # The short form needs the same verb for both variants, and cannot follow ", which failed ...,".
-        if other_wording == wording and not second.comma:
+        # The short form needs the same verb for both variants, and can follow only a bare name.
+        if other_wording == wording and second.words == _label_text([other.label_part]):
             other_deed = wording.short.format(self._stressed_value_text(other, row, beside=one))
         else:
             other_deed = other_wording.full.format(other_value, s=plural(other.value["median"], ""))

@@ -121,3 +121,9 @@ def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
 def test_only_an_unmet_expectation_stands_out(store, verdict, as_expected):
     html = page.render(store(RunBuilder().call(0, 5), {"verdict": verdict, "as_expected": as_expected}))
     assert ('class="chip unexpected"' in html) != as_expected
+
+
+def test_two_rows_of_one_metric_both_name_their_phase():
+    column = [make_result(0, latency_p50__all=5, latency_p50__faults=9)]
+    document = as_document(comparison_of(column, column)) | {"named_metrics": ["latency-p50"]}
+    assert {row.phase for row in variant_table(document, {}).groups["Cost"]} == {"during faults", "whole run"}

@@ -117,3 +117,9 @@ def test_a_rare_loss_is_not_called_none():
 def test_a_failure_is_named_although_other_variants_differ_more():
     columns = [column_of(throughput__all=rate, verdict="fail" if rate == 2 else "pass") for rate in (1, 2, 3)]
     assert sentences(as_document(comparison_of(*columns)))[-1] == "column-1 failed."
+
+
+def test_a_variant_named_none_gets_its_own_verb():
+    comparison = comparison_of(column_of(availability__all=0), column_of(availability__all=1))
+    comparison.columns[0].label = label("none")
+    assert 'and the variant "none" served 0 % of the operations' in sentences(as_document(comparison))[0]
