@@ -573,7 +573,7 @@ SPLIT_BRAIN = Pattern(
         BookOk: "confirms entry {place} to a client: balance {balance}",
         Discarded: "discards its diverging entries",
     },
-    price={"takeover-time": "until a node led again"},
+    price={"takeover-time": "until a node became leader"},
     options=SplitBrainOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -517,7 +517,7 @@ RAFT = Pattern(
         "terms-grow",
         "quorum-backed",
     ),
-    price={"takeover-time": "until a node led again"},
+    price={"takeover-time": "until a node became leader"},
     options=RaftLogOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

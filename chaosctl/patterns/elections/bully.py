@@ -375,7 +375,7 @@ BULLY = Pattern(
         "leader-agreed",
     ),
     target_words={"coordinator": "leader"},
-    price={"takeover-time": "until a node led again", "messages-per-election": ""},
+    price={"takeover-time": "until a node became leader", "messages-per-election": ""},
     options=BullyOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -356,7 +356,7 @@ LEASE = Pattern(
         "minority-silent",
         "leader-in-the-end",
     ),
-    price={"takeover-time": "until a node led again"},
+    price={"takeover-time": "until a node became leader"},
     options=LeaseOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -63,7 +63,7 @@ LEADER_WORKERS = Pattern(
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,
-    price={"takeover-time": "until a node led again", "tasks-repeated": ""},
+    price={"takeover-time": "until a node became leader", "tasks-repeated": ""},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",
