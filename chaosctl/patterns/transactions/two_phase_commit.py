@@ -98,6 +98,8 @@ class Worked(Message):
 
     gid: str
 
+    caption = "worked: what next?"
+
 
 class Prepare(Message):
     """Phase 1: prepare your changes, and vote."""
