@@ -106,7 +106,7 @@ def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
     assert [(cell.text, cell.spread, cell.tone) for cell in overdrawn.cells] == [("0", "0 to 5", "red")] * 2
 
 
-@pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [0, 500, 2000, 2100, 4000, 4500], range(0, 2500, 50)])
+@pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [*range(0, 1500, 50), 4000, 4500], range(0, 2500, 50)])
 def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     builder = RunBuilder().fault(1000, 3000)
     for at_ms in calls_ms:
