@@ -42,7 +42,9 @@ def test_each_number_in_the_text_is_a_result_or_a_setting_of_its_section(chapter
 def test_each_picture_is_drawn_from_the_command_above_it():
     shown = re.findall(r"^    (chaosctl .+)\n(?:    .+\n)?\n!\[.+/(.+)\.png\)", GUIDE, re.MULTILINE)
     named = {picture: [word for word in arguments(command) if "/" in word] for command, picture in shown}
-    assert named == {picture: experiments for picture, (experiments, _) in PICTURES.items()}
+    drawn = {picture: experiments for picture, (experiments, _) in PICTURES.items()}
+    del drawn["report"]  # The README shows it.
+    assert named == drawn
 
 
 def test_tables_have_ten_seeds_unless_little_is_left_to_chance():

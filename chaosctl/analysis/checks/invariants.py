@@ -102,7 +102,7 @@ class InvariantCheck:
         step: str,
     ) -> CheckResult:
         """Return the result if the invariant is false after the change `culprit`, which `step` puts into words."""
-        why = f"It does not hold after this step of {culprit.node}: {step}."
+        why = f"An invariant broke after this step of {culprit.node}: {step}."
         if rule := _rule_of(self._invariant):
             why += f" The rule: {as_sentence(rule)}"
         # A message through a real broker can arrive before the variables of its sender are recorded. The replay

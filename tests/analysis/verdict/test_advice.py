@@ -165,20 +165,18 @@ def test_following_advice_uncovers_a_planted_bug(simulate, obstacle):
     assert run_after_advice(simulate, experiment_with("outbox"), *planted, *obstacle).verdict == "fail"
 
 
-@pytest.mark.parametrize(
-    ("experiment", "overrides", "ending"),
-    [
-        (STORE, [with_faults(LOSS | {"duration": "1ns"})], "while clients sent 0 operations."),
-        (
-            experiment_with("paxos"),
-            ["workload.options.start=0s", with_faults(LOSS | {"message": "prepare", "probability": 0.5})],
-            "the value was chosen before it began.",
-        ),
-    ],
-    ids=["brief loss", "decided"],
-)
-def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate, experiment, overrides, ending):
-    assert simulate(experiment, seed=1, overrides=overrides).finished.verdict.why.endswith(ending)
+def test_a_fault_after_the_decision_has_an_effect_with_the_advised_start(simulate):
+    def verdict(start):
+        overrides = [f"workload.options.start={start}", with_faults(LOSS | {"message": "prepare", "probability": 0.5})]
+        return simulate(experiment_with("paxos"), seed=1, overrides=overrides).finished.verdict
+
+    assert verdict("0s").why.endswith('set workload.options.start = "0.601s".')
+    assert verdict("0.601s").verdict == "pass"
+
+
+def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate):
+    run = simulate(STORE, seed=1, overrides=[with_faults(LOSS | {"duration": "1ns"})])
+    assert run.finished.verdict.why.endswith("while clients sent 0 operations.")
 
 
 @pytest.mark.thorough

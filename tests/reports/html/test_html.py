@@ -54,7 +54,7 @@ def test_only_what_has_failed_has_a_red_card(open_page, store):
     consistency, red = (
         tile.text for tile, colour in zip(tiles, colours, strict=True) if colour.red > colour.green + 15
     )
-    assert "two leaders" in consistency
+    assert "2 leaders elected" in consistency
     assert all(words in red for words in ("94 %", "✗", "during faults", "at least 95 %"))
 
 

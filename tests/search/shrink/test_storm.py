@@ -78,7 +78,7 @@ def output_of(line):
 
 def diagram_of(file):
     output_of(f"run --simulate --seed 1 {file}")
-    return re.search(r"\nsequence(.*)Left out", output_of("report storm"), re.DOTALL)[1]
+    return re.search(r"\nHow it failed(.*)\nChecks:", output_of("report storm"), re.DOTALL)[1]
 
 
 @pytest.mark.thorough

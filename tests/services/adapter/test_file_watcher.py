@@ -83,7 +83,8 @@ def test_not_even_a_write_through_a_mapping_follows_the_point(side, files):
 def test_other_threads_overtake_the_call_that_is_held():
     writer = "threading.Thread(target=lambda: [(write(log, b'a'), time.sleep(0.001)) for _ in range(10**6)]).start()"
     code = f"log = open('data/log', O_CREAT | O_WRONLY); {writer}; unlink('data/old')"
-    *_, writes, last = watch(code, "unlink old:post", "1")[-1]["file_calls"]
+    [reached] = [report for report in watch(code, "unlink old:post", "1") if report["type"] == "point_reached"]
+    *_, writes, last = reached["file_calls"]
     assert (writes.partition(" (")[0], last) == ("write log", "unlink old")
 
 
