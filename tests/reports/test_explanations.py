@@ -66,3 +66,12 @@ def test_a_fault_is_listed_after_the_event_that_triggers_it(simulated):
     facts = summary_of(simulated(experiment('pattern = "raft", nodes = 3', crash, duration="1s"))).facts
     first, second, *_ = (fact for fact in facts if fact.nodes)
     assert (first.kind, second.kind, first.time_ns) == ("leads", "fault", second.time_ns)
+
+
+def test_a_promoted_backup_is_not_called_the_leader_before_its_promotion(simulated):
+    crash = 'kind = "crash", target = "n1", at = "0.5s"'
+    promotion = 'kind = "operator", command = "promote", target = "n2", at = "1s"'
+    assert (
+        '"promote" to n2, '
+        in summary_of(simulated(experiment('pattern = "primary-backup"', crash, promotion))).sentence
+    )

@@ -116,7 +116,7 @@ def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: S
 
 
 def _fault_episode(recording: Recording, fault: FaultPeriod, *, is_blamed: bool) -> _Episode:
-    clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+    clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.row, fault.start_ns))
     labels = [clause, fault_clause(fault.row, recording.info.nodes, NO_ROLES), affected_nodes(fault.row)]
     if is_blamed:
         labels = [*(f"blamed: {label}" for label in labels if label), "blamed"]

@@ -254,7 +254,7 @@ def _faults_text(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
 
 
 def _describe(recording: Recording, fault: FaultPeriod) -> str:
-    text = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+    text = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.row, fault.start_ns))
     if not recording.info.setup.is_counterexample:
         text += time_phrase(fault, Phases.of(recording).end_ns)
     has_own_name = fault.row.name != fault.row.kind

@@ -265,7 +265,7 @@ def _action(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     clauses = []
     for fault in faults:
-        clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.start_ns))
+        clause = fault_clause(fault.row, recording.info.nodes, roles_at(recording, fault.row, fault.start_ns))
         if fault.row.occurrence in ineffective:
             clause += ", which affects nothing"
         clauses.append(clause)

@@ -95,6 +95,7 @@ class PointCoverage:
             "Not tried: torn writes through mmap, asynchronous I/O, O_DIRECT, O_SYNC or O_DSYNC, a write that keeps"
             " only its later blocks, and an append that leaves a tail of zeros."
         )
+        yield "Not tried: losing a new or renamed file after a later fsync, which on ext4 also saves its directory."
 
     def _by_file(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         """Yield a list item for each file, such as "- log: truncate; in the recovery: rename to log.old"."""
