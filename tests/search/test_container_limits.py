@@ -42,6 +42,7 @@ def version_1(quota, limit):
 )
 def test_the_lower_of_host_and_container_counts(files, cores_and_bytes, tmp_path, monkeypatch):
     monkeypatch.setattr("os.sched_getaffinity", lambda _: range(HOST[0]), raising=False)
+    monkeypatch.setattr("os.cpu_count", lambda: HOST[0])  # macOS has no affinity.
     monkeypatch.setattr("psutil.virtual_memory", lambda: SimpleNamespace(available=HOST[1]))
     monkeypatch.setattr(machine, "CGROUP", tmp_path)
     for name, text in files.items():

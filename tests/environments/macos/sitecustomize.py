@@ -14,6 +14,7 @@ from contextlib import suppress
 from types import SimpleNamespace
 
 OUR_PACKAGES = ("chaosctl", "tests")
+GUARD_MODULE = "chaosctl.runner.runtimes.guard"  # It wraps `open` for all callers, libraries too.
 
 MISSING_NAMES = {
     "os": "sched_[gs]et(affinity|scheduler)|waitid|fdatasync|pipe2|pidfd_open|O_(PATH|TMPFILE|DIRECT)|memfd_create"
@@ -70,11 +71,13 @@ def is_ours(variables):
 def is_called_by_us():
     """Return whether our code has made this call, directly or through the standard library."""
     frame = sys._getframe()
-    while frame and not is_ours(frame.f_globals):
+    while frame:
+        if is_ours(frame.f_globals) and frame.f_globals["__name__"] != GUARD_MODULE:
+            return True
         if "-packages/" in frame.f_code.co_filename:
             return False
         frame = frame.f_back
-    return frame is not None
+    return False
 
 
 def refuse(number, subject):
