@@ -97,17 +97,20 @@ def test_a_sync_can_tear_only_a_buffered_write_across_a_block_boundary():
         ("0", "pwrite(f, b'ab', 4095)"),
         ("0", "pwritev(f, [b'a', b'b'], 4095)"),
         ("0", "sendfile(f, open('data/old', O_RDONLY), 0, 3)"),
-        ("0", "copy_file_range(open('data/old', O_RDONLY), f, 2, 0, 4095)"),
         ("O_APPEND", "pwrite(f, b'abc', 0)"),
     ]
     others = [
         ("0", "write(f, b'ab')"),
         ("0", "pwrite(f, b'abc', 0); pwrite(f, b'abc', 4096)"),
         ("0", "posix_fallocate(f, 0, 20000)"),
-        ("0", "pwritev(f, [b'abc'], 4095, RWF_DSYNC)"),
         ("O_DSYNC", "write(f, b'abc')"),
         ("O_SYNC", "write(f, b'abc')"),
     ]
+    # A Python that was built for an old libc, such as conda-forge's, lacks these two.
+    if hasattr(os, "copy_file_range"):
+        crossing.append(("0", "copy_file_range(open('data/old', O_RDONLY), f, 2, 0, 4095)"))
+    if hasattr(os, "RWF_DSYNC"):
+        others.append(("0", "pwritev(f, [b'abc'], 4095, RWF_DSYNC)"))
     code = [
         f"f = open('data/{name}', O_CREAT | O_RDWR | {flags}); ftruncate(f, 8190); lseek(f, 4094, 0); {calls}; fsync(f)"
         for name, (flags, calls) in zip(ascii_lowercase, crossing + others, strict=False)
