@@ -71,17 +71,17 @@ class Quantity(NamedTuple):
         return 5 if self.unit == "%" else 0.25 * expected
 
 
-TAKEOVER = Quantity("takeover", "takeover-time", "all", "s")
+FAILOVER = Quantity("failover", "failover-time", "all", "s")
 AVAILABILITY = Quantity("availability during the fault", "availability", "faults", "%", scale=100)
 LATENCY = Quantity("median latency during the fault", "latency-p50", "faults", "ms")
 LATENCY_BEFORE = Quantity("median latency before the fault", "latency-p50", "before", "ms")
 
 FAULTS = {
     "a follower crashes": ('kind = "crash", target = "follower"', (LATENCY_BEFORE, LATENCY, AVAILABILITY)),
-    "the leader crashes": ('kind = "crash", target = "leader"', (TAKEOVER, LATENCY, AVAILABILITY)),
+    "the leader crashes": ('kind = "crash", target = "leader"', (FAILOVER, LATENCY, AVAILABILITY)),
     "the leader is isolated": (
         'kind = "partition", shape = "isolate", target = "leader"',
-        (TAKEOVER, LATENCY, AVAILABILITY),
+        (FAILOVER, LATENCY, AVAILABILITY),
     ),
     "the leader's messages take 50 ms more": (
         'kind = "delay", target = "leader", amount = "50ms"',

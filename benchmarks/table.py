@@ -43,7 +43,7 @@ SUMMARY = {
     "Reported latency, minus that of k6": ("http_load", "median latency"),
     "Check a long history for linearizability": ("long_histories", "linearizable: register with unique values"),
     "Known bugs of Raft, Paxos and their kin that `explore` finds, of 13": ("swarm", "slips found"),
-    "Takeover of the simulated Raft, beside that of real etcd": ("etcd", "the leader crashes: takeover"),
+    "Failover of the simulated Raft, beside that of real etcd": ("etcd", "the leader crashes: failover"),
     "Until `play` shows a move": ("play", "Until the data shows a move"),
 }
 """What users ask for, each with its script and the beginning of its row."""

@@ -2,7 +2,7 @@
 
     python scripts/write_tables.py              # everything: a few minutes
     python scripts/write_tables.py --outputs    # leave out the tables and ranges, which need many runs each
-    python scripts/write_tables.py takeover     # only where the command or the page's path contains this word
+    python scripts/write_tables.py failover     # only where the command or the page's path contains this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.

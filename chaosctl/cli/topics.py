@@ -25,7 +25,7 @@ class Topic(NamedTuple):
 TOPICS = (
     Topic("elections", "run raft-election/leader-crash"),
     Topic("leader and workers", "run leader-workers/none"),
-    Topic("hot, cold standby", "compare leader-workers/{hot,cold}-automatic \\\n    --seeds 9 --metric takeover-time"),
+    Topic("hot, cold standby", "compare leader-workers/{hot,cold}-automatic \\\n    --seeds 9 --metric failover-time"),
     Topic("split brain", "run split-brain/two-three-both-serve"),
     Topic("no split brain", "run split-brain/two-three-refuses"),
     Topic("CAP, CP and AP", "compare cap/{multi-paxos,eventual} --seeds 9", ("cap/",)),

@@ -90,10 +90,10 @@ def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]
             return DEFAULT_CHECKS.get(workload, ())
 
 
-def election_checks(promises: Collection[str], *, has_terms: bool, awaits_takeover: bool) -> list[str]:
+def election_checks(promises: Collection[str], *, has_terms: bool, awaits_failover: bool) -> list[str]:
     """Return the checks for a service that tells who leads."""
     checks = ["election-safety", "terms-grow"] if has_terms else []
-    if awaits_takeover and "no-failover" not in promises:
+    if awaits_failover and "no-failover" not in promises:
         checks.append("leader-replaced")
     if "stale-leader" not in promises:
         checks.append("leader-steps-down")

@@ -54,7 +54,7 @@ SYNONYMS = {
     "duplicates": "repeats",
     # Metrics.
     "downtime": "outage outage-time unavailability rto",
-    "takeover-time": "failover failover-time election-time",
+    "failover-time": "failover takeover takeover-time election-time",
     "availability": "uptime success-rate",
     "lost-writes": "data-loss rpo",
     "tasks-repeated": "duplicates duplicate-tasks",

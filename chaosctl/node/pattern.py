@@ -150,7 +150,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""
         return 0.0
 
-    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 - for subclasses.
+    def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 - for subclasses.
         """Return why no node can replace a failed leader by itself in this configuration, or "" if a node can."""
         return ""
 
@@ -228,7 +228,7 @@ class Pattern:
     """Message types that are used only for elections. A metric counts them."""
     quorum: Callable[[int], int] | None = None
     """Computes the quorum size from the number of members."""
-    takeover_quorum: Callable[[int], int] | None = None
+    failover_quorum: Callable[[int], int] | None = None
     """Computes the quorum size for a pattern that needs a quorum only to replace its leader, and not to serve."""
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""

@@ -129,8 +129,8 @@ def test_a_hot_standby_saves_the_start_and_waits_for_two_copies_of_each_task(run
         run(f"leader-workers/{name}", "workload.rate=10") for name in ("hot-automatic", "cold-automatic", "hot-manual")
     )
     start_s, operator_s, suspect_s = 0.2, 0.8, 0.25
-    assert cold.metric("takeover-time") - hot.metric("takeover-time") >= start_s
-    assert manual.metric("takeover-time") - hot.metric("takeover-time") == pytest.approx(
+    assert cold.metric("failover-time") - hot.metric("failover-time") >= start_s
+    assert manual.metric("failover-time") - hot.metric("failover-time") == pytest.approx(
         operator_s - suspect_s, abs=0.05
     )
 
@@ -153,11 +153,11 @@ def test_an_election_adds_a_few_round_trips_and_syncs_to_the_timeout(run, hardwa
     step_s = (hardware.trip_ms + hardware.sync_ms) / 1000
     renewal_s = max(0.02, 2 * step_s)  # A holder gives up a request for the lease when the next one is due.
     short = ["duration=2s", "grace=0s", "workload.rate=10"]
-    takeovers_s = [run(f"takeover/{name}", *short).metric("takeover-time") for name in ("raft", "bully", "ring")]
-    takeovers_s.append(run("takeover/lease", *short, f"system.options.renewal={renewal_s}s").metric("takeover-time"))
+    failovers_s = [run(f"takeover/{name}", *short).metric("failover-time") for name in ("raft", "bully", "ring")]
+    failovers_s.append(run("takeover/lease", *short, f"system.options.renewal={renewal_s}s").metric("failover-time"))
     timeout_s, waiting_for_the_crashed_s = 0.2, 0.05
-    assert timeout_s - renewal_s <= min(takeovers_s)
-    assert max(takeovers_s) <= timeout_s + waiting_for_the_crashed_s + 5 * step_s
+    assert timeout_s - renewal_s <= min(failovers_s)
+    assert max(failovers_s) <= timeout_s + waiting_for_the_crashed_s + 5 * step_s
 
 
 @on_all_hardware

@@ -167,15 +167,15 @@ def test_the_timeout_is_most_of_every_election():
     rows = read_table("takeover/{")
     timeout_s = 0.2
     heartbeat_s = 0.02
-    takeovers_s = rows["failover time"]
-    assert min(takeovers_s) >= timeout_s - heartbeat_s
-    assert max(takeovers_s) < 0.3
+    failovers_s = rows["failover time"]
+    assert min(failovers_s) >= timeout_s - heartbeat_s
+    assert max(failovers_s) < 0.3
 
     assert all(0.2 <= outage_s <= 0.25 for outage_s in rows["downtime"])
     assert max(rows["downtime, lowest"]) < min(rows["downtime, highest"])
 
-    # The fault lasts 1 s. After the takeover, all clients are served.
-    expected_percent = [100 * (1 - takeover_s) for takeover_s in takeovers_s]
+    # The fault lasts 1 s. After the failover, all clients are served.
+    expected_percent = [100 * (1 - failover_s) for failover_s in failovers_s]
     assert rows["availability during the fault"] == pytest.approx(expected_percent, abs=3)
 
 
@@ -362,7 +362,7 @@ def test_an_election_timeout_must_outlast_a_late_heartbeat_and_fit_twice_into_th
     output = read_output("raft-election/jitter")
     lowest_ms, highest_ms = map(float, re.search(r"hold for \w+ from (\d+) ms to (\d+) ms", output).groups())
     assert 50 + 30 < lowest_ms < highest_ms < 1000 / 2
-    assert re.search(r"elections misses .*? from 50 ms .* takeover-time misses .*? to 2 s", output)
+    assert re.search(r"elections misses .*? from 50 ms .* failover-time misses .*? to 2 s", output)
 
 
 def test_the_leader_limits_throughput_by_its_messages():

@@ -69,7 +69,7 @@ LEADER_WORKERS = (
         check="recovery-point",
         schedule="leader-workers/cold-partition",
     ),
-    # A crash during a takeover makes the new leader skip the replay.
+    # A crash during a failover makes the new leader skip the replay.
     Mutant(
         pattern="leader-workers",
         name="cold-replay-interrupted",

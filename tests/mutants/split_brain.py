@@ -7,7 +7,7 @@ Each mutant replaces `old` lines of the pattern's source with `new` ones. test_k
 from tests.mutants.mutant import Edit, Mutant
 
 SPLIT_BRAIN = (
-    # A takeover that fails also clears the mark of a newer one that is still running.
+    # A failover that fails also clears the mark of a newer one that is still running.
     Mutant(
         pattern="split-brain",
         name="takes-over-twice",
@@ -20,7 +20,7 @@ SPLIT_BRAIN = (
         ),
         check="acknowledged-kept",
         schedule="split-brain/bridge-refuses",
-        # Two takeovers must overlap.
+        # Two failovers must overlap.
         overrides=("system.options.gather='100ms'", "workload.rate=120"),
     ),
     # Any copy is a quorum, also with the majority rule.

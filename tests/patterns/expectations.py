@@ -13,7 +13,7 @@ class NodeLoss(Enum):
 
     NO_OUTAGE = auto()
     """The other nodes keep serving."""
-    TAKEOVER = auto()
+    FAILOVER = auto()
     """Nobody is served until another node leads, which takes 50 to 600 ms."""
     OUTAGE = auto()
     """Nobody is served until the node is back, not even with a read. So the downtime equals the node's absence."""
@@ -95,7 +95,7 @@ EXPECTATIONS = {
     ),
     "no-partition": Expectations(
         latencies_ms=PRIMARY_BACKUP,
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("went_alone",),
         verdicts={"partition": "fail", "long-delay": "fail"},
         loses_writes_under=("partition", "long-delay"),
@@ -115,12 +115,12 @@ EXPECTATIONS = {
     ),
     "multi-paxos": Expectations(
         latencies_ms={"read": REPLICATED, "write": REPLICATED},
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("became_leader", "stepped_down"),
     ),
     "raft": Expectations(
         latencies_ms={"read": CONFIRMED, "write": REPLICATED},
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("became_leader", "stepped_down"),
     ),
     "paxos": Expectations(
@@ -131,22 +131,22 @@ EXPECTATIONS = {
     ),
     "raft-election": Expectations(
         latencies_ms={"who-leads": CONFIRMED},
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("became_leader", "stepped_down", "vote_split"),
     ),
     "bully": Expectations(
         latencies_ms={"who-leads": CONFIRMED},
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("became_leader", "stepped_down"),
     ),
     "ring": Expectations(
         latencies_ms={"who-leads": with_leader(CLIENT + 3 * HOP)},  # Once around the ring.
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("became_leader", "stepped_down"),
     ),
     "lease": Expectations(
         latencies_ms={"work": with_leader(CLIENT + TRIP + SYNC)},  # The holder writes to the resource.
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("became_leader", "stepped_down"),
     ),
     "failure-detector": Expectations(
@@ -158,13 +158,13 @@ EXPECTATIONS = {
     "leader-workers": Expectations(
         # A worker needs one more sync if its deletion of an earlier result is not on disk yet.
         latencies_ms={"task": with_leader(TASK_AT_LEADER) | with_leader(TASK_AT_LEADER + SYNC)},
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("promoted",),
         price="tasks-repeated",
     ),
     "split-brain": Expectations(
         latencies_ms={"balance": CONFIRMED, "deposit": REPLICATED, "withdraw": REPLICATED},
-        node_loss=NodeLoss.TAKEOVER,
+        node_loss=NodeLoss.FAILOVER,
         rare_events=("took_over",),
     ),
     "orders": Expectations(

@@ -142,7 +142,7 @@ def test_a_taken_port_is_an_input_error():
 @pytest.mark.conformance
 def test_a_threshold_of_a_service_is_judged_once_a_move_gives_it_a_fault():
     shutil.copytree(EXAMPLES / "standby", "standby")
-    threshold = 'expect.thresholds=[{ metric = "takeover-time", max = "1ms" }]'
+    threshold = 'expect.thresholds=[{ metric = "failover-time", max = "1ms" }]'
     with playing("standby/asynchronous.toml", "--set", threshold) as player:
         [leader] = wait_for(lambda: [node["name"] for node in player.picture()["nodes"] if node["is_leader"]])
         player.wait_until_served()
@@ -150,7 +150,7 @@ def test_a_threshold_of_a_service_is_judged_once_a_move_gives_it_a_fault():
         player.post("finish")
         code, report = player.result()
     assert code in (1, 4)  # A busy machine leaves it undecided.
-    assert re.search(r"takeover-time .*threshold: at most 0.001 s", report), report
+    assert re.search(r"failover-time .*threshold: at most 0.001 s", report), report
 
 
 def test_without_a_name_each_challenge_is_listed():

@@ -294,15 +294,15 @@ def test_a_threshold_counts_as_soon_as_the_moves_can_measure_it():
     Path("mine.toml").write_text("""
         system = { pattern = "raft", nodes = 3 }
         faults = [{ kind = "crash", target = "leader", at = "1s" }]
-        expect.thresholds = ["takeover-time <= 1ms"]
+        expect.thresholds = ["failover-time <= 1ms"]
     """)
     with simulating("mine.toml", "seed=1") as engine:
-        assert "cannot measure a threshold on takeover-time" in engine.game.text_without_moves()
+        assert "cannot measure a threshold on failover-time" in engine.game.text_without_moves()
         go_to(engine, 1000)
         engine.move(
             PlayerCommand("crash", [[row.node for row in engine.rows.events if row.event == "became_leader"][-1]])
         )
-    assert "takeover-time" in read_run(engine.finish()).verdict.why
+    assert "failover-time" in read_run(engine.finish()).verdict.why
 
 
 @pytest.mark.thorough

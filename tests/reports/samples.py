@@ -69,6 +69,6 @@ def _failed_verdict():
                 "samples": 40,
                 "result": "fail",
             },
-            {"metric": "takeover-time", "max": 1, "value": None, "samples": 0, "result": "unknown", "why": "no crash"},
+            {"metric": "failover-time", "max": 1, "value": None, "samples": 0, "result": "unknown", "why": "no crash"},
         ],
     }

@@ -74,9 +74,9 @@ def check_absence(text, node_loss, condition):
         assert downtime_s == pytest.approx(absence_s, abs=0.1)
     elif node_loss is NodeLoss.NO_OUTAGE:
         assert downtime_s < 0.1
-    elif node_loss is NodeLoss.TAKEOVER:  # The shortest timeout is 80 ms, and the longest a lease of 440 ms.
-        assert 0.05 < number(text, "takeover-time") < 0.6
-        assert downtime_s == pytest.approx(number(text, "takeover-time"), abs=0.1)
+    elif node_loss is NodeLoss.FAILOVER:  # The shortest timeout is 80 ms, and the longest a lease of 440 ms.
+        assert 0.05 < number(text, "failover-time") < 0.6
+        assert downtime_s == pytest.approx(number(text, "failover-time"), abs=0.1)
     elif node_loss is NodeLoss.LATE_DELIVERY:
         assert number(text, "convergence-time") > absence_s - 0.1
         assert number(text, "fractured-reads") > 30

@@ -54,7 +54,7 @@ def test_worst_checks_come_first(store):
 def test_value_is_not_rounded_up_to_its_threshold(store):
     text = unwrapped(terminal_report(store(*failed_run()), show_all=True))
     assert "availability (faults) 94 %, threshold: at least 95 % (40 samples)" in text
-    assert "takeover-time not measured, threshold: at most 1" in text
+    assert "failover-time not measured, threshold: at most 1" in text
 
 
 def test_threshold_names_its_type(store):

@@ -101,7 +101,7 @@ def test_insignificant_change_is_reported():
     before = [5.0 + number for number in range(SEED_COUNT)]
     now = [25.0 - number for number in range(SEED_COUNT)]
     changes = find_changes(
-        make_baseline(takeover_time__all=before), make_baseline(takeover_time__all=now), tolerance=None
+        make_baseline(failover_time__all=before), make_baseline(failover_time__all=now), tolerance=None
     )
     text = render(BaselineComparison(experiment="x", file="x", worse=0, changes=changes), symbols_for("utf-8"))
     assert "Chance explains this: the seeds of the baseline gave 5 s to 24 s" in text
@@ -110,10 +110,10 @@ def test_insignificant_change_is_reported():
 @pytest.mark.parametrize(("missing", "worse"), [(8, False), (SEED_COUNT, True)])
 def test_metric_missing_from_most_seeds_is_worse(missing, worse):
     now = [None] * missing + [1.0] * (SEED_COUNT - missing)
-    changes = find_changes(make_baseline(takeover_time__all=1.0), make_baseline(takeover_time__all=now), tolerance=None)
+    changes = find_changes(make_baseline(failover_time__all=1.0), make_baseline(failover_time__all=now), tolerance=None)
     assert [change.is_worse for change in changes] == [worse]
     text = render(BaselineComparison(experiment="x", file="x", worse=worse, changes=changes), symbols_for("utf-8"))
-    assert ("no longer have a value" if worse else "fewer seeds have a value: takeover-time") in text
+    assert ("no longer have a value" if worse else "fewer seeds have a value: failover-time") in text
 
 
 @pytest.mark.parametrize(("unended_before", "unended_now", "worse"), [(0, 20, True), (0, 1, False), (20, 20, False)])
@@ -162,7 +162,7 @@ def test_change_has_size_phase_and_worst_seed():
     ("metric", "now", "sentence"),
     [
         ("availability__all", 0.9996, "Availability fell from 100 % to 99.96 %."),
-        ("takeover_time__all", [0.5] * 5 + [None] * 15, "Takeover-time: 15 of 20 seeds no longer have a value."),
+        ("failover_time__all", [0.5] * 5 + [None] * 15, "Failover-time: 15 of 20 seeds no longer have a value."),
     ],
 )
 def test_the_sentence_names_what_got_worse(metric, now, sentence):

@@ -175,7 +175,7 @@ def overlaps_of(recording: Recording, *, with_silent: bool = False, only_running
 
 
 def leader_failures(recording: Recording) -> list[LeaderFailure]:
-    """Return what became of each fault that was to last until a takeover."""
+    """Return what became of each fault that was to last until a failover."""
     terms = terms_of(recording)
     failures = []
     for fault in fault_periods(recording, end_of_run_ns(recording)):

@@ -52,7 +52,7 @@ def find_naming(answers: list[LeaderAnswer], settled: list[LeaderAnswer]) -> Nam
 def _settled_answers(recording: Recording, answers: list[LeaderAnswer]) -> list[LeaderAnswer]:
     """Return the last answers before the first fault, and those at the end from nodes that never led.
 
-    They show what a healthy follower says. A service may name a leader only during a takeover, or only as a successor.
+    They show what a healthy follower says. A service may name a leader only during a failover, or only as a successor.
     """
     info = recording.info
     first_fault_ns = min((fault.start_ns for fault in fault_periods(recording, info.end_ns)), default=info.end_ns)

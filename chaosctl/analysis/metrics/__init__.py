@@ -21,7 +21,7 @@ METRICS: dict[str, str] = {
     "availability": "chaosctl.analysis.metrics.clients:Availability",
     "downtime": "chaosctl.analysis.metrics.downtime:Downtime",
     "detect-time": "chaosctl.analysis.metrics.failover:DetectTime",
-    "takeover-time": "chaosctl.analysis.metrics.failover:TakeoverTime",
+    "failover-time": "chaosctl.analysis.metrics.failover:FailoverTime",
     "recovery-time": "chaosctl.analysis.metrics.downtime:RecoveryTime",
     "dropped-requests": "chaosctl.analysis.metrics.draining:DroppedRequests",
     "latency-p50": "chaosctl.analysis.metrics.clients:LatencyP50",

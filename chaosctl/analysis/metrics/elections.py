@@ -73,7 +73,7 @@ class DualLeaderTime:
         recording = observed.recording
         certain_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording)]
         possible_spans = [(start_ns, end_ns) for start_ns, end_ns, _ in overlaps_of(recording, with_silent=True)]
-        # chaosctl itself decides when to end a fault that waits for a takeover. If two nodes still led at that moment,
+        # chaosctl itself decides when to end a fault that waits for a failover. If two nodes still led at that moment,
         # they might have gone on for ever, so the measured time is only a lower bound.
         repairs_ns = [failure.fault.end_ns for failure in leader_failures(recording)]
         lasted_until_repair = False

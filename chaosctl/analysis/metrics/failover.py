@@ -2,7 +2,7 @@
 
     fault hits the leader      first suspicion or election      new leader
     |───── detect-time ────────|                                |
-    |───── takeover-time ───────────────────────────────────────|
+    |───── failover-time ───────────────────────────────────────|
 
 A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or cuts it off from a
 majority. Several faults may hit one leader during its term, but at most one of them counts as the cause of its end.
@@ -59,10 +59,10 @@ class DetectTime:
         return _longest_reaction(observed, list(_leader_detections(observed)))
 
 
-class TakeoverTime:
+class FailoverTime:
     """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
 
-    This is the failover time. If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
+    If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
 
     - With several failovers, the longest counts. `extra.each` lists them all.
     - A fault hits the leader if it targets it, or if it is a partition that leaves it without a majority.
@@ -80,8 +80,8 @@ class TakeoverTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
-        takeovers = [_takeover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
-        reactions = list(_awaited_takeovers(observed)) or [takeover for takeover in takeovers if takeover is not None]
+        failovers = [_failover_after(observed, term, faults) for term, faults in _faults_by_term(observed)]
+        reactions = list(_awaited_failovers(observed)) or [failover for failover in failovers if failover is not None]
         values = _longest_reaction(observed, reactions)
         delays_ns = polling_delays_ns(observed.recording)
         if values and any(delays_ns.values()):
@@ -142,7 +142,7 @@ class _Reaction(NamedTuple):
     interval: Interval
 
 
-def _awaited_takeovers(observed: Observed) -> Iterator[_Reaction]:
+def _awaited_failovers(observed: Observed) -> Iterator[_Reaction]:
     for fault, _, successor in leader_failures(observed.recording):
         if successor is None:
             yield _Reaction(fault, Interval(fault.start_ns, fault.end_ns, is_open=True))
@@ -157,15 +157,15 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
     if not elections and not suspicions:  # The nodes may not report them.
         return
     for term, faults in _faults_by_term(observed):
-        takeover = _takeover_after(observed, term, faults)
+        failover = _failover_after(observed, term, faults)
         alarms = elections + [_Alarm(event.time, event.node) for event in suspicions if event.of == term.node]
         for fault in faults:
             alarm_ns = _first_alarm_ns(observed, alarms, term.node, fault)
-            if takeover is not None and takeover.fault is fault:
-                if alarm_ns <= takeover.interval.end_ns:
+            if failover is not None and failover.fault is fault:
+                if alarm_ns <= failover.interval.end_ns:
                     yield _Reaction(fault, Interval(fault.start_ns, alarm_ns))
-                elif observed.may_be_longer([takeover.interval]):
-                    yield takeover
+                elif observed.may_be_longer([failover.interval]):
+                    yield failover
                 break  # Later faults hit a leader that had already failed.
 
             # The leader survived this fault. An alarm after its end, or after the start of the next fault, probably has
@@ -221,7 +221,7 @@ def _separated_from(leader: str, row: FaultRow) -> set[str]:
     return set().union(*other_groups)
 
 
-def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
+def _failover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeriod]) -> _Reaction | None:
     """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
     later_terms = [other for other in observed.terms if other.start_ns > faults[0].start_ns]
     later_terms_ns = [other.start_ns for other in later_terms if not other.is_empty]
@@ -229,7 +229,7 @@ def _takeover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeri
     ended_ns = min([term.end_ns, *later_terms_ns])
     if (later_terms_ns or term.is_over) and (cause := _fault_that_ended_term(observed, faults, ended_ns)):
         return _Reaction(cause, observed.interval(cause.start_ns, min(later_terms_ns, default=None)))
-    # The leader survived all faults. But if it needed chaosctl's repair for that, a takeover was due until then.
+    # The leader survived all faults. But if it needed chaosctl's repair for that, a failover was due until then.
     fault = next(filter(_silences_until_repair, faults), None)
     return None if fault is None else _Reaction(fault, Interval(fault.start_ns, fault.end_ns))
 

@@ -69,7 +69,7 @@ The files
         half_done.py         what the client's retry had to repair
         traits.py            which row a change has hit, the order in arrays, and times within texts
     wording/                 how a report says it
-        symptoms.py          the title and the details, with differences.py, holds.py and takeovers.py
+        symptoms.py          the title and the details, with differences.py, holds.py and failovers.py
         places.py            where to look: statements and commits, with stacks.py for stack traces
         remedies.py          the usual fix
     verdict/                 what all trials add up to

@@ -29,8 +29,8 @@ from chaosctl.applications.oracle.rules.harm import DataHarm
 from chaosctl.applications.oracle.verdict.causes import Suspect, accept_line, answer_line, suspect_of
 from chaosctl.applications.oracle.verdict.reviews import group_reviews
 from chaosctl.applications.oracle.verdict.write_coverage import WriteCoverage
+from chaosctl.applications.oracle.wording.failovers import failover_remarks
 from chaosctl.applications.oracle.wording.holds import not_outlasted
-from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 
@@ -108,7 +108,7 @@ def _pass_if_tested(reference: ReferenceBehavior, recording: Recording) -> Check
     # A failover has a second record, its follow-up, and counts once.
     count = sum(not trial.is_follow_up for trial in injected)
     why = f"{count_text(count, 'trial')} ended as without a fault, or undone."
-    return passed(" ".join([why, *takeover_remarks(injected, reference.warm_up)]), trials=count)
+    return passed(" ".join([why, *failover_remarks(injected, reference.warm_up)]), trials=count)
 
 
 def _why_untested(reference: ReferenceBehavior, injected: list[Trial], recording: Recording) -> str:

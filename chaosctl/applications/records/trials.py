@@ -62,7 +62,7 @@ class Absence(FrozenRecord, frozen=True, kw_only=True):
     node: str
     length_s: float = 0.0
     """How long the replica was absent. It is 0 for a standby that acted as the leader after a single reset."""
-    takeover_s: float | None = None
+    failover_s: float | None = None
     """How long it took until another replica acted in its place, or None if no replica did."""
     lease_s: float = 0.0
     """If no replica took over: how long the lease had left at the failure, or 0 if the data does not show that."""

@@ -276,7 +276,7 @@ class Account(Role["SplitBrainOptions"]):
         self.led_term = 0  # The term that this node leads, or 0.
         self.takeover_term = 0  # The term that this node is about to lead, or 0.
         self.silent_nodes: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
-        self.reports: dict[str, Have] = {}  # During a takeover, by node.
+        self.reports: dict[str, Have] = {}  # During a failover, by node.
         self.copied_up_to: dict[str, int] = {}  # How many of this leader's entries each node has on disk.
         self.pending_replies: list[PendingReply] = []
         self.spawn(self.send_missing)
@@ -573,7 +573,7 @@ SPLIT_BRAIN = Pattern(
         BookOk: "confirms entry {place} to a client: balance {balance}",
         Discarded: "discards its diverging entries",
     },
-    price={"takeover-time": "until a node became leader"},
+    price={"failover-time": "until a new leader was elected"},
     options=SplitBrainOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -517,7 +517,7 @@ RAFT = Pattern(
         "terms-grow",
         "quorum-backed",
     ),
-    price={"takeover-time": "until a node became leader"},
+    price={"failover-time": "until a new leader was elected"},
     options=RaftLogOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -323,7 +323,7 @@ class LeaseOptions(Options, frozen=True):
         """Return how long a holder may still serve once a partition separates it from the majority: one lease."""
         return self.duration
 
-    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:
+    def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:
         """Return why the lease cannot pass to another node, if so."""
         return "No other node has the role holder." if len(placement["holder"]) == 1 else ""
 
@@ -356,7 +356,7 @@ LEASE = Pattern(
         "minority-silent",
         "leader-in-the-end",
     ),
-    price={"takeover-time": "until a node became leader"},
+    price={"failover-time": "until a new leader was elected"},
     options=LeaseOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -572,7 +572,7 @@ RAFT_ELECTION = Pattern(
         RequestVote: "vote for me in term {term}?",
         Vote: "vote {granted}",
     },
-    price={"takeover-time": "until a node became leader", "messages-per-election": ""},
+    price={"failover-time": "until a new leader was elected", "messages-per-election": ""},
     options=RaftOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -364,7 +364,7 @@ RING = Pattern(
         "leader-agreed",
     ),
     target_words={"coordinator": "leader"},
-    price={"takeover-time": "until a node became leader", "messages-per-election": ""},
+    price={"failover-time": "until a new leader was elected", "messages-per-election": ""},
     options=RingOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -32,7 +32,7 @@ class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
     suspect: Timeout = 0.3
     """With "fixed": time without a heartbeat until a node is suspected."""
 
-    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 (any backup does)
+    def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 (any backup does)
         """Return no reason, because this backup promotes itself."""
         return ""
 
@@ -110,7 +110,7 @@ NO_PARTITION = Pattern(
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
     failover_group=lambda placement: placement["server"][:2],
     target_words=STANDBY_WORDS,
-    price={"takeover-time": "until a node became leader", "dual-leader-time": "with two primaries"},
+    price={"failover-time": "until a node became primary", "dual-leader-time": "with two primaries"},
     options=NoPartitionOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -460,7 +460,7 @@ class PrimaryBackupOptions(Options, frozen=True):
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""
 
-    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:
+    def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:
         """Return why the backup does not replace a failed primary by itself."""
         if len(placement["server"]) == 1:
             return "The primary has no backup."
@@ -475,7 +475,7 @@ PRIMARY_BACKUP = Pattern(
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
     failover_group=lambda placement: placement["server"][:2],
     target_words=STANDBY_WORDS,
-    price={"takeover-time": "until a node became leader"},
+    price={"failover-time": "until a node became primary"},
     options=PrimaryBackupOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -2,7 +2,7 @@
 
     ## ✓ PASS: raft-election-leader-crash (as expected)
 
-    | ✓ | takeover-time | 0.103 s (threshold: at most 1 s) |
+    | ✓ | failover-time | 0.103 s (threshold: at most 1 s) |
 
 The report is a list of blocks, such as a paragraph or a table, with empty lines between them. The tested nodes write
 part of its text, so everything outside code blocks passes through `escape`.

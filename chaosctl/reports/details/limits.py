@@ -89,8 +89,8 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
     if lengthened := events_of(recording, FaultLengthened):
         last = lengthened[-1]
-        takeover_s, length_s = last.takeover_ns / NS_PER_S, last.length_ns / NS_PER_S
-        why = f"A takeover took {takeover_s:.1f} s" if takeover_s else "No step measures a takeover"
+        failover_s, length_s = last.failover_ns / NS_PER_S, last.length_ns / NS_PER_S
+        why = f"A failover took {failover_s:.1f} s" if failover_s else "No step measures a failover"
         yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be noticed."
 
 

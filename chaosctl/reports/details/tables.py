@@ -48,7 +48,7 @@ DEFAULT_METRICS = (
     "downtime",
     "lost-writes",
     "stale-reads",
-    "takeover-time",
+    "failover-time",
     "recovery-time",
     "decision-latency",
     "latency-p50",

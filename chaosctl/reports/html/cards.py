@@ -82,8 +82,8 @@ def _was_down(run: StoredRun) -> bool:
     """Return whether any clients had an outage, or in a run without clients, whether it was without a leader."""
     if overall_value(run, DOWNTIME):
         return bool(listed_outages(run.recording))
-    takeover = overall_value(run, "takeover-time")
-    return takeover is not None and bool(takeover.value) and not run.recording.info.load.is_scripted
+    failover = overall_value(run, "failover-time")
+    return failover is not None and bool(failover.value) and not run.recording.info.load.is_scripted
 
 
 def _card(summary: Summary, name: str, tone: Tone) -> AnswerCard:

@@ -29,7 +29,7 @@ INTERNAL_METRICS = (
     "damaging-writes",
     "tasks-repeated",
     "in-doubt-time",
-    "takeover-time",
+    "failover-time",
     "messages-per-operation",
 )
 """Metrics that need a view into the system. A short comparison has only those in which its variants differ."""

@@ -66,7 +66,7 @@ WORDINGS = {
     "latency-p95": _Wording("had a p95 latency of {}", "of {}"),
     "latency-p99": _Wording("had a p99 latency of {}", "of {}"),
     "downtime": _Wording("was down for {}", "for {}"),
-    "takeover-time": _Wording("needed {} for the takeover", "{}"),
+    "failover-time": _Wording("needed {} for the failover", "{}"),
     "detect-time": _Wording("suspected its leader after {}", "after {}"),
     "recovery-time": _Wording("recovered in {}", "in {}"),
     "convergence-time": _Wording("took {} to make its slowest write visible everywhere", "{}"),

@@ -8,7 +8,7 @@
     during faults
       availability in 0.5 s     57.5 %       72 %
     whole run
-      takeover-time            0.141 s   0.0996 s
+      failover-time            0.141 s   0.0996 s
 
 Each variant is a column, and each value is the median over the seeds. The details (`--all`) add the failed checks,
 and each column's difference from the first with a confidence interval.

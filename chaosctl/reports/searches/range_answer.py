@@ -2,7 +2,7 @@
 
     All thresholds and checks hold for election_timeout_min from 180 ms to 900 ms.
     elections misses its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
-    takeover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
+    failover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
 
 `document["range"]["values"]` has the values that were tried, the lowest first. A value that ran points to its *column*
 in `document["columns"]`, which has the results of its seeds:

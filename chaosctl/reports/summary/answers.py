@@ -187,15 +187,15 @@ def downtime_rows(run: StoredRun) -> list[SummaryRow]:
         others = [SummaryRow(DOWNTIME, printable(text), remark) for text, remark in further_outages(run.recording)]
         return [first._replace(value=printable(value)), *others]
 
-    takeover = overall_value(run, "takeover-time")
-    takeover_s = takeover.value if takeover and takeover.value else 0
+    failover = overall_value(run, "failover-time")
+    failover_s = failover.value if failover and failover.value else 0
     leaderless_s = max((check.leaderless_ns for check in _checks(run)), default=0) / NS_PER_S
-    # `takeover-time` covers only some faults of a plan, so a check may have seen a longer time without a leader.
-    if leaderless_s > takeover_s:
+    # `failover-time` covers only some faults of a plan, so a check may have seen a longer time without a leader.
+    if leaderless_s > failover_s:
         return [SummaryRow(DOWNTIME, f"at least {leaderless_s:.1f} s without a leader")]
-    if takeover and not info.load.is_scripted:
-        row = row_of(run, "takeover-time", takeover)
-        return [row._replace(name=DOWNTIME, value=f"{row.value} until the takeover by a new leader")]
+    if failover and not info.load.is_scripted:
+        row = row_of(run, "failover-time", failover)
+        return [row._replace(name=DOWNTIME, value=f"{row.value} until the failover by a new leader")]
     return [SummaryRow(DOWNTIME, "not measured", _why_not_measured(run))]
 
 

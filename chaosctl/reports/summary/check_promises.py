@@ -43,7 +43,7 @@ def passes_with(promise: str, recording: Recording, verdict: VerdictDocument) ->
 
 
 def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
-    of_election = election_checks(promises, has_terms=recording.info.service.has_terms, awaits_takeover=True)
+    of_election = election_checks(promises, has_terms=recording.info.service.has_terms, awaits_failover=True)
     of_majority = [] if "no-failover" in promises else ["majority-goes-on"]
     return {*promised_checks(recording.info.workload, promises), *of_election, *of_majority}
 
@@ -57,7 +57,7 @@ def _describes_all_harm(promise: str, recording: Recording) -> bool:
         return _is_lost_before_crashes(recording)
     if _has_lost_writes(visibility_of(recording)):
         return False  # None of the remaining promises allows a loss.
-    if promise == "no-failover":  # A single takeover during a fault shows that the design does fail over.
+    if promise == "no-failover":  # A single failover during a fault shows that the design does fail over.
         phase_at = Phases.of(recording).phase_at
         successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
         return all(phase_at(term.start_ns) != FAULTS for term in successors)

@@ -19,7 +19,7 @@ from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import abbreviate
 
 
-def why_no_takeover(recording: Recording) -> Iterator[str]:
+def why_no_failover(recording: Recording) -> Iterator[str]:
     """Yield a sentence if the longest outage happened because no node could replace the leader."""
     outage = longest_outage(recording)
     if outage is None:
@@ -31,7 +31,7 @@ def why_no_takeover(recording: Recording) -> Iterator[str]:
         leader = _unreplaced_leader(recording, fault)
         if not leader:
             continue
-        reason = recording.info.membership.why_no_takeover or _why_no_election(recording, fault, leader)
+        reason = recording.info.membership.why_no_failover or _why_no_election(recording, fault, leader)
         if not reason:
             continue
         leaders = {term.node for term in terms_of(recording) if term.end_ns >= faults[0].start_ns}
@@ -82,7 +82,7 @@ def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> s
     """
     info = recording.info
     members = frozenset(info.membership.members)
-    needed = info.membership.takeover_quorum
+    needed = info.membership.failover_quorum
     if info.membership.changes_members:
         quorum = quorum_at(recording, fault.start_ns)
         members, needed = quorum.voters, quorum.to_elect

@@ -24,7 +24,7 @@ from chaosctl.reports.details.refusals import refusals_note, undeclared_status_h
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
-from chaosctl.reports.summary.design import missed_decision, why_no_takeover
+from chaosctl.reports.summary.design import missed_decision, why_no_failover
 from chaosctl.reports.summary.power_cuts import power_cut_sentences
 from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.summary.stops import ignored_signals, repeated_steps
@@ -65,7 +65,7 @@ def reasons_of(run: StoredRun, *, names_checks: bool = True) -> Iterator[str]:
         yield from file_call_sentences(run)
         yield from power_cut_sentences(run)
     if not any(harm.check for harm in found_harms(run)):  # Below a finding, it would seem to explain the damage.
-        yield from why_no_takeover(run.recording)
+        yield from why_no_failover(run.recording)
     if not failed:  # They would distract from the incident of a failed check, and the list of facts has them too.
         yield from _failed_handovers(run.recording)
     yield from likely_causes(run)

@@ -89,7 +89,7 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
     facts = []
     for fact in summary.facts:
-        is_takeover = fact.kind == "leads" and fact.time_ns > since_ns
-        if is_takeover or not fact.is_minor:
+        is_failover = fact.kind == "leads" and fact.time_ns > since_ns
+        if is_failover or not fact.is_minor:
             facts.append(fact)
     return Group(parts.facts_table(fact_rows(summary.run, facts or summary.facts, limit), width), "")

@@ -153,13 +153,13 @@ class FaultTimeline(NamedTuple):
     def table(self, recording: Recording, limit: int = MAX_ENTRIES + 1) -> list[StepRow]:
         """Return headings, and a row for each entry, or for the worst ones if there are more than `limit`."""
         outages = outages_of(recording)
-        takeovers = {each.fault.row.occurrence for each in leader_failures(recording)}
+        failovers = {each.fault.row.occurrence for each in leader_failures(recording)}
 
         def badness(each: TimelineEntry) -> tuple[bool, bool, int, bool, float]:
             estimates = outages.counted_for_faults(each.faults)
             down_s = max((estimate.seconds for estimate in estimates), default=0)
-            is_takeover = each.faults[-1].row.occurrence in takeovers
-            return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_takeover, down_s
+            is_failover = each.faults[-1].row.occurrence in failovers
+            return each.is_blamed, each.has_failed_to_recover, each.lost_count, is_failover, down_s
 
         worst = sorted(self.shown, key=badness, reverse=True)[:limit]
         rows = [step_headings(recording)]

@@ -249,7 +249,7 @@ class PatternSubject(Subject):
                 info.membership,
                 members=self.voters(),
                 changes_members=self.pattern.changes_members,
-                why_no_takeover=options.why_no_takeover(self.placement),
+                why_no_failover=options.why_no_failover(self.placement),
                 fixed_leader=self.nodes[0] if self.pattern.first_node_is_leader else "",
                 lingers=options.minority_serving_s(),
             ),
@@ -276,8 +276,8 @@ class PatternSubject(Subject):
         """Add how many members the pattern needs to serve, to elect a leader, and to take over from a lost leader."""
         membership = info.membership
         member_count = len(membership.members)
-        if self.pattern.takeover_quorum:
-            membership = replace(membership, takeover_quorum=self.pattern.takeover_quorum(member_count))
+        if self.pattern.failover_quorum:
+            membership = replace(membership, failover_quorum=self.pattern.failover_quorum(member_count))
         if self.pattern.quorum is None:
             return replace(info, membership=membership)
         election_quorum, quorum = options.quorums(self.pattern.quorum(member_count))
@@ -285,7 +285,7 @@ class PatternSubject(Subject):
         # members, 4 to elect and 2 to serve do. With 3 and 2, one side can elect a leader while the other still serves.
         can_exclude = options.uses_quorum() and election_quorum + quorum > member_count
         if can_exclude:
-            membership = replace(membership, takeover_quorum=election_quorum)
+            membership = replace(membership, failover_quorum=election_quorum)
         membership = replace(membership, election_quorum=election_quorum, ignores_quorum=not can_exclude)
         return replace(info, quorum=quorum, membership=membership)
 

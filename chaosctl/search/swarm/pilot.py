@@ -39,7 +39,7 @@ class Pilot(NamedTuple):
     pace_s: float
     """How long the protocol takes to act on a fault."""
     is_pace_measured: bool
-    """Whether the pace comes from takeovers in the pilot, and not from timeouts or the default."""
+    """Whether the pace comes from failovers in the pilot, and not from timeouts or the default."""
     points: dict[str, int]
     """How often the nodes together passed each point."""
     events: list[str]
@@ -72,16 +72,16 @@ def pilot_of(experiment_toml: str) -> Pilot:
     recording = record_in_memory(plan, messages_wanted=False)
 
     default_s = DEFAULT_PACE_S * subject.timeouts.factor
-    takeovers_s = _takeovers_s(recording)
+    failovers_s = _failovers_s(recording)
     # A recovery fits into the grace period, so a timeout that outlasts that period cannot be what sets its pace.
     timeouts_s = [each for each in subject.timeouts.timeouts_s if each < subject.default_grace_s]
-    pace_s = median(takeovers_s or timeouts_s or [default_s])
+    pace_s = median(failovers_s or timeouts_s or [default_s])
     events = sorted({row.event for row in recording.events if row.role != RUNNER})
     points = dict(sorted(plan.subject.passed_points().items()))
-    return Pilot(pace_s=max(MIN_PACE_S, pace_s), is_pace_measured=bool(takeovers_s), points=points, events=events)
+    return Pilot(pace_s=max(MIN_PACE_S, pace_s), is_pace_measured=bool(failovers_s), points=points, events=events)
 
 
-def _takeovers_s(recording: Recording) -> list[float]:
+def _failovers_s(recording: Recording) -> list[float]:
     """Return how long it took until a node became the leader, for each partition during which that happened."""
     times_s = []
     for fault in Phases.of(recording).faults:

@@ -115,11 +115,11 @@ class StepFaults:
     async def _return_as_leader_leaves(self, first: Crash, second: Crash, *, is_repetition: bool) -> None:
         """Crash the leader. Then crash its successor just as the old leader restarts, so that it cannot catch up."""
         absence = await self._apply_until_it_may_end(first)
-        if self._leaders.has_missed_takeover:
+        if self._leaders.has_missed_failover:
             self._journal.event(NotTried, fault=second.name or "", why=f"no node took over in {first.name}")
             self._schedule.end(absence)
             return
-        # A second try rests before each fault, so the surviving nodes get a rest after the takeover too.
+        # A second try rests before each fault, so the surviving nodes get a rest after the failover too.
         if is_repetition:
             await self.rest()
         await self._leaders.wait_for_leader()
@@ -230,7 +230,7 @@ class StepFaults:
     async def _apply_until_it_may_end(self, fault: FaultTable) -> PlannedFault:
         """Apply a fault, and return when it may end. The caller must end it."""
         if fault.is_failover():
-            return await self._leaders.fail_until_takeover(fault, self._schedule)
+            return await self._leaders.fail_until_failover(fault, self._schedule)
         planned = self._apply_without_end(fault)
         await self._wait_until_it_may_end(fault)
         return planned

@@ -1,7 +1,7 @@
 """Fits the steps of a stepwise run to this system and this machine.
 
 chaosctl chooses the faults of the default plan before it knows the system, so it marks them as `adaptive`. If a
-takeover then takes 4 s, an adaptive partition of 3 s is lengthened to 8 s. A fault that the user writes with the same
+failover then takes 4 s, an adaptive partition of 3 s is lengthened to 8 s. A fault that the user writes with the same
 keys behaves in the same way. What this machine cannot do, such as a power cut, is left out or replaced.
 """
 
@@ -25,9 +25,9 @@ from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_EXTRA_LENGTH_NS = 10 * NS_PER_S
-"""The most by which a lengthened fault outlasts the slowest *takeover*, the time until another node led.
+"""The most by which a lengthened fault outlasts the slowest *failover*, the time until another node led.
 
-A fault must outlast the timers of every node. Twice the time of a takeover is enough for that, even with Raft's random
+A fault must outlast the timers of every node. Twice the time of a failover is enough for that, even with Raft's random
 timers. Long timers vary less, so they do not need the full doubling.
 """
 
@@ -58,7 +58,7 @@ class StepFitter:
         if not step.second and step.holds_syncs and not can_filter():
             return CANNOT_HOLD_SYNCS
         if not step.second and step.fault.adaptive and self._hits_only_idle_links(step.fault):
-            return "these links carried no traffic, even in a takeover"
+            return "these links carried no traffic, even in a failover"
         return step.fault.why_not_on_this_machine()
 
     def _hits_only_idle_links(self, fault: FaultTable) -> bool:
@@ -67,7 +67,7 @@ class StepFitter:
         Some links are used only in a failover, so one must have happened. The transport must be "streams", because
         only its proxy tells who has connected.
         """
-        has_failed_over = bool(self._leaders.slowest_takeover_ns)
+        has_failed_over = bool(self._leaders.slowest_failover_ns)
         knows_links = has_failed_over and transport_of(self._experiment) == "streams"
         if not (knows_links and isinstance(fault, LinkFault | Partition) and fault.source and fault.dest):
             return False
@@ -110,16 +110,16 @@ class StepFitter:
 
     def _lengthen(self, fault: FaultTable) -> FaultTable:
         """Return a fault that is long enough for the other nodes to notice it, unless it is meant to be a quick one."""
-        takeover_ns = self._leaders.slowest_takeover_ns
-        length_ns = takeover_ns + min(takeover_ns, MAX_EXTRA_LENGTH_NS)
-        if self._lacks_takeover():  # Assume the slowest takeover that the file allows.
+        failover_ns = self._leaders.slowest_failover_ns
+        length_ns = failover_ns + min(failover_ns, MAX_EXTRA_LENGTH_NS)
+        if self._lacks_failover():  # Assume the slowest failover that the file allows.
             length_ns = self._recovery_timeout_ns
         if not (must_be_noticed(fault) and length_ns_of(fault) < length_ns):
             return fault
-        self._journal.event(FaultLengthened, fault=fault.name or "", length_ns=length_ns, takeover_ns=takeover_ns)
+        self._journal.event(FaultLengthened, fault=fault.name or "", length_ns=length_ns, failover_ns=failover_ns)
         return with_length(fault, Range(length_ns / NS_PER_S, length_ns / NS_PER_S))
 
-    def _lacks_takeover(self) -> bool:
+    def _lacks_failover(self) -> bool:
         """Return whether the system fails over, but no step measures how long that takes.
 
         This happens if a user has kept only some steps of a saved plan.
@@ -135,7 +135,7 @@ def must_be_noticed(fault: FaultTable) -> bool:
     """Return whether a fault must last until the other nodes notice it, so that the run may lengthen it.
 
     This holds for an `adaptive` fault that silences a node. A fault shorter than `FAILOVER_S` is meant to be quick, and
-    a fault that lasts until a takeover is long enough anyway.
+    a fault that lasts until a failover is long enough anyway.
     """
     is_stall = isinstance(fault, Disk) and fault.awaits_leaders()
     is_silencing = (is_stall or isinstance(fault, Partition | Pause | Crash)) and not fault.is_failover()

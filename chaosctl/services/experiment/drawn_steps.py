@@ -49,7 +49,7 @@ NOTICED_S = Range(0.7 * FAILOVER_S, 1.5 * FAILOVER_S)
 """A node that is away for this long is usually missed by the others.
 
 The range lies on both sides of `FAILOVER_S`. If a node is to be away for at least `FAILOVER_S`, the run extends the
-fault as needed to outlast a takeover by a new leader. A shorter fault keeps its length, so it may end amid an election.
+fault as needed to outlast a failover by a new leader. A shorter fault keeps its length, so it may end amid an election.
 """
 
 LAG_S = Range(OUTAGE_S / 2, OUTAGE_S)
@@ -107,9 +107,9 @@ class _Candidates(NamedTuple):
 
     def draw_group(self, previous_name: str | None, random: Random) -> list[PlannedStep]:
         """Return the group from which the next step is drawn. `previous_name` is None for the first step."""
-        takeovers = [step for step in self.of_plan if step.fault.is_failover()]
-        if takeovers and previous_name is None:  # The run measures the first takeover, and fits its later faults to it.
-            return takeovers
+        failovers = [step for step in self.of_plan if step.fault.is_failover()]
+        if failovers and previous_name is None:  # The run measures the first failover, and fits its later faults to it.
+            return failovers
 
         same_as_previous = [step for step in self.of_plan + self.preferred if step.name == previous_name]
         repetitions = [step for step in same_as_previous if step.crashes or step.during]

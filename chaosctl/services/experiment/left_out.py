@@ -52,7 +52,7 @@ def left_out_of_plan(experiment: ServiceExperiment, *, elects: bool) -> dict[str
         reasons |= _of_application(experiment)
     if transport_of(experiment) == "packets" and not is_one_node:
         reasons["half-open"] = _NEEDS_STREAMS
-    reasons |= _of_takeovers(experiment, elects=elects)
+    reasons |= _of_failovers(experiment, elects=elects)
     if only_elects:
         reasons |= _of_forgotten_terms(system, promises)
     elif not has_clients:
@@ -103,15 +103,15 @@ def _of_application(experiment: ServiceExperiment) -> dict[str, str]:
     return reasons
 
 
-def _of_takeovers(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
+def _of_failovers(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
     system = experiment.system
     if not elects and system.is_single_service and len(system.node_names()) > 1 and not system.tested_server:
-        return {"takeover": "without a `leader` request, chaosctl cannot wait for a new leader"}
+        return {"failover": "without a `leader` request, chaosctl cannot wait for a new leader"}
     has_election = elects and len(system.leader_candidates()) > 1
     if not has_election:
         return {}
     if "no-failover" in experiment.expect.promises:
-        return {"takeover": 'the file says promise = "no-failover"'}
+        return {"failover": 'the file says promise = "no-failover"'}
 
     reasons = {}
     if not failover_peers(experiment):

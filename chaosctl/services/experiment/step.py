@@ -8,7 +8,7 @@ crash forms a *pair* with the fault before it, if both have the same `at` and th
     disk error + crash    The crash comes after writes have met the error, and before a later sync saves them.
     delay + crash         The crash comes after the last writes, and before their replication.
     operator + crash      The crash comes after an administrator's action, and before the next write.
-    takeover + crash      The second crash hits the new leader, and the old one returns from the election it missed.
+    failover + crash      The second crash hits the new leader, and the old one returns from the election it missed.
 
 An action may be the second fault too:
 

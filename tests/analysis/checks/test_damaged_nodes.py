@@ -39,6 +39,6 @@ def test_an_unreadable_answer_is_no_refusal(error, verdict):
 
 
 @pytest.mark.parametrize(("nodes", "verdict"), [(3, "unknown"), (4, "unknown"), (5, "fail")])
-def test_a_takeover_needs_an_unharmed_majority(nodes, verdict):
+def test_a_failover_needs_an_unharmed_majority(nodes, verdict):
     run = polled(f"{STAYS_DOWN}; @1000 !n1 killed", 5000, "crash", nodes=nodes)
     assert run.check("leader-replaced").result == verdict

@@ -30,7 +30,7 @@ def test_elections_are_counted_per_phase():
 
 def test_a_pattern_without_a_leader_has_no_metrics_of_leaders():
     metrics = with_leaders(leader_event=None).metrics()
-    assert not {"elections", "dual-leader-time", "takeover-time"} & set(metrics)
+    assert not {"elections", "dual-leader-time", "failover-time"} & set(metrics)
 
 
 def test_messages_per_election_counts_the_declared_types():

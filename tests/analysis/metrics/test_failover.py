@@ -1,6 +1,6 @@
 """How long it takes to detect that the leader has failed, and to replace it.
 
-A takeover lasts from the fault that stops a leader until the next leader is elected. If none is elected by the end of
+A failover lasts from the fault that stops a leader until the next leader is elected. If none is elected by the end of
 the run, the time is a lower bound. n1 leads from the start. Times are in ms, and metrics in seconds.
 """
 
@@ -12,7 +12,7 @@ from tests.analysis.metrics.values import AtLeast, Between, claim, claim_of
 
 
 @pytest.mark.parametrize(
-    ("fault", "is_takeover"),
+    ("fault", "is_failover"),
     [
         pytest.param({"groups": [["n1"], ["n2", "n3"]]}, True, id="leader in the minority"),
         pytest.param({"groups": [["n1", "n2"], ["n3"]]}, False, id="leader in the majority"),
@@ -25,14 +25,14 @@ from tests.analysis.metrics.values import AtLeast, Between, claim, claim_of
         ),
     ],
 )
-def test_partition_starts_a_takeover_only_if_the_leader_loses_its_majority(fault, is_takeover):
+def test_partition_starts_a_failover_only_if_the_leader_loses_its_majority(fault, is_failover):
     run = with_leaders(Election(1500, "n2", term=2)).fault(1000, 3000, "partition", **fault)
-    assert (run.metric("takeover-time") is not None) == is_takeover
+    assert (run.metric("failover-time") is not None) == is_failover
 
 
 def test_a_node_restarted_may_lead_again():
     run = with_crash(with_leaders()).event(CRASH_MS + 1000, "n1", "became_leader", incarnation=1, term=5)
-    assert run.value("takeover-time") == 1.0
+    assert run.value("failover-time") == 1.0
 
 
 def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
@@ -42,7 +42,7 @@ def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
         .fault(1000, 1050, "pause", targets=["n1"])
     )
     run.fault(5000, 6000, "loss")
-    assert run.metric("takeover-time") is run.metric("detect-time") is None
+    assert run.metric("failover-time") is run.metric("detect-time") is None
 
 
 @pytest.mark.parametrize(
@@ -52,17 +52,17 @@ def test_a_fault_explains_an_election_for_one_timeout_after_its_end(elected_ms, 
     run = with_leaders(Election(elected_ms, "n2", term=2))
     if under_delay:
         run.fault(500, 5000, "delay", targets=["n1"])
-    assert run.fault(1000, 2000, "pause", targets=["n1"]).value("takeover-time") == seconds
+    assert run.fault(1000, 2000, "pause", targets=["n1"]).value("failover-time") == seconds
 
 
 def test_a_fault_that_has_ended_explains_no_election_after_the_next_fault():
     run = with_leaders(Election(2500, "n2", term=2)).fault(1000, 2000, "pause", targets=["n1"])
-    assert run.fault(2100, 3000, "loss").metric("takeover-time") is None
+    assert run.fault(2100, 3000, "loss").metric("failover-time") is None
 
 
 def test_a_fault_that_the_leader_survives_can_be_detected():
     run = with_leaders().fault(1000, 2000, "pause", targets=["n1"]).event(1400, "n2", "suspected", of="n1")
-    assert (run.value("detect-time"), run.value("takeover-time")) == (0.4, None)
+    assert (run.value("detect-time"), run.value("failover-time")) == (0.4, None)
 
 
 def test_a_node_can_detect_a_crash_once_its_partition_has_healed():
@@ -78,9 +78,9 @@ def test_nodes_that_report_no_reaction_have_no_detection_time():
 
 
 @pytest.mark.parametrize(("elected_ms", "expected"), [(5300, (0.3, False)), (7000, (1, True))])
-def test_only_awaited_takeovers_count_if_there_are_any(elected_ms, expected):
+def test_only_awaited_failovers_count_if_there_are_any(elected_ms, expected):
     run = with_crash(with_leaders(Election(4000, "n2", term=2), Election(elected_ms, "n3", term=3)))
-    measured = run.fault(5000, 6000, "pause", targets=["n2"], keys={"until": "takeover"}).metric("takeover-time")
+    measured = run.fault(5000, 6000, "pause", targets=["n2"], keys={"until": "takeover"}).metric("failover-time")
     assert (measured.value, measured.is_lower_bound) == expected
 
 
@@ -129,7 +129,7 @@ def test_only_a_node_that_was_separated_before_the_fault_cannot_detect_it(partit
     assert claim(with_crash(run), "detect-time") == seconds
 
 
-@pytest.mark.parametrize("name", ["detect-time", "takeover-time"])
+@pytest.mark.parametrize("name", ["detect-time", "failover-time"])
 def test_a_crash_without_any_reaction_gives_a_lower_bound(name):
     measured = with_crash(with_leaders().event(-60, "n1", "election_started")).metric(name)
     assert claim_of(measured) == AtLeast(9)
@@ -141,12 +141,12 @@ def test_a_crash_without_any_reaction_gives_a_lower_bound(name):
 )
 def test_a_failover_was_due_if_only_the_repair_brought_the_leader_back(kind, is_repaired, expected):
     run = with_leaders().fault(6000, 8000, kind, targets=["n1"], is_cut_short=is_repaired)
-    assert claim(run, "takeover-time") == expected
+    assert claim(run, "failover-time") == expected
 
 
 def test_only_the_failover_that_the_repair_cut_off_is_listed_as_a_lower_bound():
     run = with_crash(with_leaders(SECOND_LEADER)).fault(6000, 8000, "pause", targets=["n2"], is_cut_short=True)
-    assert [entry.get("at_least") for entry in run.metric("takeover-time").extra["each"]] == [None, True]
+    assert [entry.get("at_least") for entry in run.metric("failover-time").extra["each"]] == [None, True]
 
 
 @pytest.mark.parametrize(
@@ -167,18 +167,18 @@ def test_a_failover_is_charged_to_its_most_likely_cause(faults, cause):
     run = with_leaders(Election(5000, "n2", term=2), Election(7000, "n3", term=3))
     for start_ms, end_ms, kind in faults:
         run.fault(start_ms, end_ms, kind, targets=["n1"])
-    assert reactions(run, "takeover-time") == [cause]
+    assert reactions(run, "failover-time") == [cause]
 
 
 @pytest.mark.parametrize("keys", [{}, {"until": "takeover"}])
 def test_a_leader_that_is_hit_as_it_is_elected_is_not_its_own_successor(keys):
     run = RunBuilder().event(1000, "n1", "became_leader", term=1).event(1300, "n2", "became_leader", term=2)
-    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys=keys), "takeover-time") == 0.3
+    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys=keys), "failover-time") == 0.3
 
 
 def test_a_stale_leader_from_the_start_of_the_fault_is_no_failover():
     run = with_leaders(Election(1000, "n2", term=0))
-    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "takeover"}), "takeover-time") is None
+    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "takeover"}), "failover-time") is None
 
 
 @pytest.mark.parametrize(
@@ -187,16 +187,16 @@ def test_a_stale_leader_from_the_start_of_the_fault_is_no_failover():
 )
 def test_a_polled_failover_happened_at_some_time_since_the_previous_poll(within_ms, expected, precision_s):
     run = with_leaders().event(1700, "n2", "became_leader", term=2, within_ns=within_ms * MS)
-    assert claim(run, "takeover-time") is None
-    measured = with_crash(run).metric("takeover-time")
+    assert claim(run, "failover-time") is None
+    measured = with_crash(run).metric("failover-time")
     assert (claim_of(measured), measured.extra.get("precision_s")) == (expected, precision_s)
 
 
 def test_a_leader_that_survives_a_fault_until_the_run_ends_needed_no_failover():
-    assert claim(with_leaders().fault(1000, None, "delay", targets=["n1"]), "takeover-time") is None
+    assert claim(with_leaders().fault(1000, None, "delay", targets=["n1"]), "failover-time") is None
 
 
 def test_polling_does_not_shorten_a_failover_that_never_happened():
     run = RunBuilder().event(0, "n1", "became_leader", term=1, within_ns=200 * MS)
-    measured = with_crash(run).metric("takeover-time")
+    measured = with_crash(run).metric("failover-time")
     assert (claim_of(measured), measured.bounds[0]) == (AtLeast(9), 9)

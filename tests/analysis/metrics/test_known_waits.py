@@ -27,7 +27,7 @@ class Failover(NamedTuple):
 
     at_ms: int
     detect_ms: float
-    takeover_ms: float
+    failover_ms: float
 
 
 def draw_failovers(random: Random) -> list[Failover]:
@@ -54,7 +54,7 @@ def run_with_failovers(failovers: list[Failover], random: Random, poll_ms: int =
             run.event(at_ms, "n5", "became_candidate")
 
     for term, failover in enumerate(failovers, 1):
-        at_ms, detect_ms, takeover_ms = failover
+        at_ms, detect_ms, failover_ms = failover
         leader, successor = f"n{term}", f"n{term + 1}"
         add_distractions(run, at_ms, leader, successor, random)
         stop_leader(run, failover, leader, random)
@@ -62,8 +62,8 @@ def run_with_failovers(failovers: list[Failover], random: Random, poll_ms: int =
             reaction = random.choice(["suspected", "became_candidate", "election_started"])
             run.event(at_ms + detect_ms, successor, reaction, of=leader)
             run.event(at_ms + detect_ms + 5, successor, "became_candidate")
-        if takeover_ms < inf:
-            seen_ms = at_ms + takeover_ms + random.randint(0, poll_ms)
+        if failover_ms < inf:
+            seen_ms = at_ms + failover_ms + random.randint(0, poll_ms)
             run.event(seen_ms, successor, "became_leader", term=term + 1, within_ns=poll_ms * MS)
     return run
 
@@ -79,20 +79,20 @@ def add_distractions(run: RunBuilder, at_ms: int, leader: str, follower: str, ra
 
 
 def stop_leader(run: RunBuilder, failover: Failover, leader: str, random: Random) -> None:
-    at_ms, _, takeover_ms = failover
+    at_ms, _, failover_ms = failover
     kind = random.choice(["crash", "pause", "partition"])
-    end_ms = min(REPAIR_MS, at_ms + takeover_ms + random.choice([150, inf]))
+    end_ms = min(REPAIR_MS, at_ms + failover_ms + random.choice([150, inf]))
     if kind == "crash":  # A restart makes no leader, so it may come at any time.
         end_ms = random.choice([end_ms, at_ms + 50])
         run.event(at_ms, leader, "killed", role="runner")
     aim = {"groups": isolation_of(leader)} if kind == "partition" else {"targets": [leader]}
     run.fault(at_ms, end_ms, kind, is_cut_short=end_ms == REPAIR_MS, **aim)
     if random.random() < 0.3:  # A second fault hits the leader that is already being replaced.
-        second_ms = at_ms + random.randint(5, min(takeover_ms - 1, 150))
+        second_ms = at_ms + random.randint(5, min(failover_ms - 1, 150))
         run.fault(second_ms, REPAIR_MS, "pause", targets=[leader], is_cut_short=True)
 
 
-@pytest.mark.parametrize(("name", "field"), [("takeover-time", "takeover_ms"), ("detect-time", "detect_ms")])
+@pytest.mark.parametrize(("name", "field"), [("failover-time", "failover_ms"), ("detect-time", "detect_ms")])
 @given(random=RANDOMS)
 def test_each_failover_is_timed_from_the_fault_that_stopped_the_leader(name, field, random):
     failovers = draw_failovers(random)
@@ -110,13 +110,13 @@ def test_each_failover_is_timed_from_the_fault_that_stopped_the_leader(name, fie
 
 
 @given(RANDOMS)
-def test_a_polled_takeover_is_known_to_within_one_poll(random):
+def test_a_polled_failover_is_known_to_within_one_poll(random):
     failovers = draw_failovers(random)
     poll_ms = random.randint(1, 140)
     run = run_with_failovers(failovers, random, poll_ms)
-    metrics = measure(run, "takeover-time")
-    assert_thresholds_are_fair(run, metrics, max(failover.takeover_ms for failover in failovers))
-    measured = metrics.find("takeover-time")
+    metrics = measure(run, "failover-time")
+    assert_thresholds_are_fair(run, metrics, max(failover.failover_ms for failover in failovers))
+    measured = metrics.find("failover-time")
     low_s, high_s = measured.bounds
     assert max(0, high_s - poll_ms / 1000 - 1e-9) <= low_s <= high_s == measured.value
     assert measured.extra["precision_s"] == poll_ms / 1000

@@ -21,7 +21,7 @@ def load_with_threshold(metric, text):
 @pytest.mark.parametrize(
     ("metric", "suitable", "unsuitable", "reason"),
     [
-        ("takeover-time", RAFT + CRASH, RAFT, "there are no faults"),
+        ("failover-time", RAFT + CRASH, RAFT, "there are no faults"),
         ("leader-convergence-time", RAFT + CRASH + PARTITION, RAFT + CRASH, "there is no partition"),
         ("elections", RAFT, SINGLE, "reports no leader"),
         ("messages-per-election", 'system.pattern = "raft-election"', SINGLE, "declares no election messages"),

@@ -14,7 +14,7 @@ workload = {{ rate = 50 }}
 faults = [{{ target = "leader", at = "1s", {fault} }}]
 expect.thresholds = [
     {{ metric = "downtime", max = "{most}" }},
-    {{ metric = "takeover-time", max = "{most}" }},
+    {{ metric = "failover-time", max = "{most}" }},
 ]
 """
 """The leader fails at 1 s, and no node takes over. So every time is about 1 s if it is back at 2 s."""
@@ -81,7 +81,7 @@ def test_each_time_is_a_lower_bound_only_if_the_file_leaves_its_fault_open(simul
 
 
 @pytest.mark.thorough
-def test_takeover_without_our_help_is_exact(simulate):
+def test_failover_without_our_help_is_exact(simulate):
     run = simulate("""
         name = "leader-stays-down"
         duration = "3s"
@@ -90,7 +90,7 @@ def test_takeover_without_our_help_is_exact(simulate):
         workload = { rate = 50 }
         faults = [{ kind = "crash", target = "leader", at = "1s" }]
     """)
-    for metric in ("detect-time", "takeover-time"):
+    for metric in ("detect-time", "failover-time"):
         assert not run.finished.metrics.find(metric).is_lower_bound
 
 

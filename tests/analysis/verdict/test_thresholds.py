@@ -11,7 +11,7 @@ from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.runner_events import machine_busy
 
 
-def judged(measured, *, metric="takeover-time", unit="s", run=None, **keys):
+def judged(measured, *, metric="failover-time", unit="s", run=None, **keys):
     metrics = RunMetrics({metric: MeasuredMetric(unit=unit, values=[measured])})
     recording = (run or RecordingBuilder()).recording()
     [result] = judge_thresholds([Threshold(metric=metric, **keys)], metrics, recording)
@@ -107,7 +107,7 @@ def test_the_advised_rate_narrows_the_bounds_to_a_quarter_of_the_margin(low, key
         ("stale-reads", MeasuredValue(0, 100), {"max": 0}, "pass", False),
         ("lost-writes", MeasuredValue(1, 100), {"min": 1}, "pass", False),
         ("lost-writes", MeasuredValue(0, 0), {"max": 0}, "unknown", False),
-        ("takeover-time", between(1, 3), {"max": 2}, "unknown", False),
+        ("failover-time", between(1, 3), {"max": 2}, "unknown", False),
     ],
 )
 def test_a_busy_machine_explains_close_results_but_no_forbidden_anomaly(metric, measured, keys, result, is_suspected):

@@ -143,7 +143,7 @@ def test_a_threshold_applies_to_the_selected_value(bounds, measured, valid):
 
 
 def test_threshold_without_a_value_is_unknown():
-    expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", max=1.0)])
+    expect = ExpectTable(thresholds=[Threshold(metric="failover-time", max=1.0)])
     assert verdict_of(_served_run(ONE_LEADER), expect).verdict == "unknown"
 
 
@@ -153,8 +153,8 @@ def test_threshold_without_a_value_is_unknown():
 )
 def test_unfinished_interval_is_a_lower_bound(bounds, valid):
     metric = MeasuredMetric(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
-    expect = ExpectTable(thresholds=[Threshold(metric="takeover-time", **bounds)])
-    result = verdict_of(_served_run(ONE_LEADER), expect, metrics={"takeover-time": metric})
+    expect = ExpectTable(thresholds=[Threshold(metric="failover-time", **bounds)])
+    result = verdict_of(_served_run(ONE_LEADER), expect, metrics={"failover-time": metric})
     assert result.thresholds[0].result == valid
 
 
@@ -264,10 +264,10 @@ RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=60e6"
         ("availability", {"min": 0.51}, "fail", "unknown"),
         ("availability", {"max": 0.51}, "pass", "unknown"),
         ("availability", {"min": 0.99}, "fail", "fail"),
-        ("takeover-time", {"max": 1}, "pass", "pass"),
-        ("takeover-time", {"max": 0.501}, "pass", "unknown"),
-        ("takeover-time", {"max": 0.4}, "fail", "unknown"),
-        ("takeover-time", {"max": 0.01}, "fail", "fail"),
+        ("failover-time", {"max": 1}, "pass", "pass"),
+        ("failover-time", {"max": 0.501}, "pass", "unknown"),
+        ("failover-time", {"max": 0.4}, "fail", "unknown"),
+        ("failover-time", {"max": 0.01}, "fail", "fail"),
         ("elections", {"max": 3}, "pass", "pass"),
         ("elections", {"max": 0}, "fail", "unknown"),
         ("premature-beliefs", {"max": 0.5}, "pass", "pass"),

@@ -26,7 +26,7 @@ def load_threshold(**keys):
     [
         ("latency-p95", "50ms", 50),
         ("latency-p95", 50, 50),
-        ("takeover-time", "50ms", 0.05),
+        ("failover-time", "50ms", 0.05),
         ("availability", "95%", 0.95),
         ("availability", "99.9 %", 0.999),
         ("availability", 0.95, 0.95),

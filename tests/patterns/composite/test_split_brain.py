@@ -73,8 +73,8 @@ def test_with_a_tie_breaker_only_its_half_serves(simulate):
     run = simulate("split-brain/two-two-tie-breaker", seed=2)
     recording = run.finished.recording
     split_ns, healed_ns = (row.time for row in recording.faults if row.phase in ("applied", "healed"))
-    takeover_ns = 500_000_000  # Enough for the old leader to step down, and for an election.
-    rows = [row for row in recording.operations if row.type == "ok" and split_ns + takeover_ns < row.time < healed_ns]
+    failover_ns = 500_000_000  # Enough for the old leader to step down, and for an election.
+    rows = [row for row in recording.operations if row.type == "ok" and split_ns + failover_ns < row.time < healed_ns]
     assert {row.node for row in rows} == {"n1", "n2"}
 
 
@@ -137,13 +137,13 @@ async def test_half_of_the_members_are_enough_only_with_the_tie_breaker_among_th
 
 
 @pytest.mark.trio
-async def test_failed_takeover_does_not_cancel_a_newer_one():
+async def test_failed_failover_does_not_cancel_a_newer_one():
     role, calls = await start_account()
 
-    async def start_newer_takeover(_seconds: float) -> None:
-        role.takeover_term = 14  # Still running when the takeover of term 9 fails.
+    async def start_newer_failover(_seconds: float) -> None:
+        role.takeover_term = 14  # Still running when the failover of term 9 fails.
 
-    calls.sleep = start_newer_takeover
+    calls.sleep = start_newer_failover
     with pytest.raises(RpcError):
         await role.take_over(9)
     assert role.takeover_term == 14
@@ -156,7 +156,7 @@ async def test_term_is_taken_over_once():
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)
     role.ledger.append([Entry(2, 6)])
-    calls.sleep = None  # A second takeover would call this and raise.
+    calls.sleep = None  # A second failover would call this and raise.
     await role.take_over(9)
     assert role.ledger.entries == [Entry(1, 5), Entry(2, 6)]
 
@@ -192,7 +192,7 @@ async def test_long_backlog_is_sent_again_only_after_an_answer():
 
 
 @pytest.mark.thorough
-def test_no_node_exits_when_syncs_outlast_a_takeover(simulate):
+def test_no_node_exits_when_syncs_outlast_a_failover(simulate):
     slow_disks = {"kind": "disk", "mode": "slow", "sync": "300ms", "target": "all", "at": "0s"}
     own_faults = tomllib.loads(text_of("split-brain/two-three-both-serve"))["faults"]
     run = simulate("split-brain/two-three-both-serve", overrides=[with_faults(*own_faults, slow_disks)])

@@ -177,5 +177,5 @@ def test_log_survives_a_leader_crash(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"
     # At 150 operations per second, one is due within 10 ms of the crash, and waits for the new leader.
-    assert run.metric("latency-max") > 1000 * run.metric("takeover-time") - 10
+    assert run.metric("latency-max") > 1000 * run.metric("failover-time") - 10
     assert run.metric("lost-writes") == run.metric("stale-reads") == 0

@@ -172,4 +172,4 @@ def test_fencing_token_rejects_the_write_of_a_crashed_holder(simulate):
 @pytest.mark.thorough
 def test_successor_waits_for_the_lease_of_a_crashed_holder_to_run_out(simulate):
     run = simulate("lease/holder-crash", seed=2, overrides=["workload.rate=20"])
-    assert run.metric("takeover-time") > 0.3
+    assert run.metric("failover-time") > 0.3

@@ -19,7 +19,7 @@ verdict = "pass"
 metric = "availability"
 
 [[expect.thresholds]]
-metric = "takeover-time"
+metric = "failover-time"
 """
 
 
@@ -41,7 +41,7 @@ def test_annotations_point_at_unmet_lines(store):
     places = [line.partition("::")[2].partition("::")[0] for line in annotations]
     assert places == [
         "error file=a%2Cb.toml,line=5,title=availability (faults)",
-        "warning file=a%2Cb.toml,line=8,title=takeover-time",
+        "warning file=a%2Cb.toml,line=8,title=failover-time",
         "error file=a%2Cb.toml,line=2,title=election-safety",
         "warning file=a%2Cb.toml,line=2,title=progress",
     ]

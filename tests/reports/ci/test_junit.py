@@ -30,7 +30,7 @@ def test_one_case_per_check_and_threshold(store):
         "progress": ["skipped"],
         "terms-grow": ["system-out"],
         "availability (faults)": ["failure"],
-        "takeover-time": ["skipped"],
+        "failover-time": ["skipped"],
     }
 
 

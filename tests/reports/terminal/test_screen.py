@@ -24,7 +24,7 @@ system = { pattern = "raft" }
 workload = { rate = 50 }
 faults = [{ kind = "crash", target = "leader", at = "500ms", restart_after = "300ms" }]
 """
-STRICT = 'expect.thresholds = [{ metric = "takeover-time", max = "1ms" }, { metric = "availability", min = "50%" }]'
+STRICT = 'expect.thresholds = [{ metric = "failover-time", max = "1ms" }, { metric = "availability", min = "50%" }]'
 SCHEMA = Path(__file__).parents[3] / "schemas" / "summary.schema.json"
 
 
@@ -70,7 +70,7 @@ def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
     result = run_folder("--junit", "out/junit.xml", "--html", "--results", "it's a folder")
     assert result.exit_code == 1
     assert re.match(r"✓ PASS  first  no write lost, no stale read; downtime 0\.\d\d s\n", result.stdout)
-    assert re.findall(r"(?m)^([✓✗]) ([a-z-]+) ", result.stdout) == [("✓", "availability"), ("✗", "takeover-time")]
+    assert re.findall(r"(?m)^([✓✗]) ([a-z-]+) ", result.stdout) == [("✓", "availability"), ("✗", "failover-time")]
     assert result.stdout.endswith("3 experiments: 2 as expected, 1 not as expected.\n")
     assert problems_by_suite("out/junit.xml") == {"first": (0, 0), "strict": (2, 0), "last": (0, 0)}
     assert len(list(Path("it's a folder").glob("*/latest/report.html"))) == 3
@@ -118,6 +118,6 @@ def test_json_is_a_short_summary_with_plain_numbers(run_folder):
     summary = json.loads(text)
     jsonschema.validate(summary, json.loads(SCHEMA.read_text()))
     assert len(text) < 5000
-    assert (summary["verdict"], [each["name"] for each in summary["missed_thresholds"]]) == ("fail", ["takeover-time"])
+    assert (summary["verdict"], [each["name"] for each in summary["missed_thresholds"]]) == ("fail", ["failover-time"])
     low, high = summary["bounds"]["downtime"]
     assert 0.05 < low <= summary["metrics"]["downtime"] <= high < 0.3  # An election starts after 0.1 to 0.2 s.

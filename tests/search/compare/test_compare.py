@@ -142,10 +142,10 @@ def test_a_longer_downtime_is_a_regression_unless_chance_or_the_bounds_explain_i
 
 
 def test_lower_bound_is_marked():
-    ended = [make_result(seed, takeover_time__all=0.1) for seed in range(4)]
-    unended = [make_result(seed, takeover_time__all=2.0) for seed in range(4)]
+    ended = [make_result(seed, failover_time__all=0.1) for seed in range(4)]
+    unended = [make_result(seed, failover_time__all=2.0) for seed in range(4)]
     for result in unended[:3]:
-        result.lower_bounds = ("takeover-time/all",)
+        result.lower_bounds = ("failover-time/all",)
     text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
     assert ">= 2 s 20 times worse" in text
     assert ">=: a lower bound" in text
@@ -153,16 +153,16 @@ def test_lower_bound_is_marked():
 
 @pytest.mark.parametrize(("unended_s", "ratings"), [(0.5, ["", ""]), (2.0, ["worse", "better"])])
 def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
-    ended = [make_result(seed, takeover_time__all=1.0) for seed in range(8)]
-    unended = [make_result(seed, takeover_time__all=unended_s) for seed in range(8)]
+    ended = [make_result(seed, failover_time__all=1.0) for seed in range(8)]
+    unended = [make_result(seed, failover_time__all=unended_s) for seed in range(8)]
     for result in unended:
-        result.lower_bounds = ("takeover-time/all",)
+        result.lower_bounds = ("failover-time/all",)
     documents = [as_document(comparison_of(*columns)) for columns in ((ended, unended), (unended, ended))]
     assert [document["metrics"][0]["values"][1]["rating"] for document in documents] == ratings
 
 
 def test_partial_sample_shows_its_size():
-    text = render(as_document(comparison_of([make_result(0, takeover_time__all=0.1), make_result(1)])), ASCII, 80)
+    text = render(as_document(comparison_of([make_result(0, failover_time__all=0.1), make_result(1)])), ASCII, 80)
     assert "0.1 s [1]" in text
 
 
@@ -179,8 +179,8 @@ def test_wide_table_is_split():
 
 
 def test_short_table_layout():
-    fast = [make_result(0, takeover_time__all=0.1, lost_writes__all=0)]
-    slow = [make_result(0, takeover_time__all=0.4, lost_writes__all=0)]
+    fast = [make_result(0, failover_time__all=0.1, lost_writes__all=0)]
+    slow = [make_result(0, failover_time__all=0.4, lost_writes__all=0)]
     document = as_document(comparison_of(fast, slow))
     for column, pattern in zip(document["columns"], ("raft", "bully"), strict=True):
         column["label"] = label(pattern, key="pattern")
@@ -190,7 +190,7 @@ def test_short_table_layout():
         ["verdict", "pass", "pass"],
         ["whole", "run"],
         ["lost-writes", "0", "0"],
-        ["takeover-time", "0.1", "s", "0.4", "s"],
+        ["failover-time", "0.1", "s", "0.4", "s"],
     ]
 
 

@@ -67,7 +67,7 @@ def test_a_file_that_promises_less_loses_only_those_checks(override, lost):
     "override",
     ["expect.promise=no-durability", 'system.service.operations={ read = { get = "/" }, add = { post = "/" } }'],
 )
-def test_the_default_plan_fails_the_leader_until_the_takeover(override):
+def test_the_default_plan_fails_the_leader_until_the_failover(override):
     kinds = {fault.kind for fault in plan(override).experiment.faults if fault.is_failover()}
     assert kinds == {"partition", "pause", "crash"}
 
@@ -83,7 +83,7 @@ def test_a_library_with_a_single_address_gets_packets():
     assert transport_of(plan().experiment) == "streams"
 
 
-def test_only_a_stepwise_run_can_wait_for_a_takeover():
+def test_only_a_stepwise_run_can_wait_for_a_failover():
     with pytest.raises(BadInput, match="stepwise = true"):
         plan('faults=[{ kind = "crash", target = "leader", at = "1s", until = "takeover" }]')
 
@@ -95,9 +95,9 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     crash = f'faults=[{{ kind = "crash", target = "leader", at = "100ms", {end} }}]'
     result = run_lock_holders(crash, "duration=1500ms", f"stepwise={json.dumps('until' in end)}")
     assert {check.result for check in result.verdict.checks.values()} == {"pass"}
-    takeover = result.metrics.find("takeover-time")
-    assert takeover.value >= 2
-    assert takeover.extra["precision_s"] >= 0.1
+    failover = result.metrics.find("failover-time")
+    assert failover.value >= 2
+    assert failover.extra["precision_s"] >= 0.1
 
 
 @pytest.mark.processes

@@ -195,7 +195,7 @@ def test_a_stalled_leader_may_exit_or_lead_on(bug):
 
 @pytest.mark.processes
 @pytest.mark.conformance
-def test_only_links_that_were_idle_in_a_takeover_are_skipped():
+def test_only_links_that_were_idle_in_a_failover_are_skipped():
     Path("idle.toml").write_text(f"""duration = "45s"
 [system.services.idle]
 start = ["{sys.executable}", "-m", "http.server", "--bind=127.0.0.1", "{{port:81}}"]
@@ -221,7 +221,7 @@ def test_a_saved_plan_loads_as_the_same_experiment(keys):
 
 @pytest.mark.processes
 @pytest.mark.conformance
-def test_later_faults_outlast_a_slow_takeover_and_quick_restarts_stay_quick():
+def test_later_faults_outlast_a_slow_failover_and_quick_restarts_stay_quick():
     finished = run_steps(ELECTION, "slow", ["pause-leader", "isolate-follower", "restart-follower"])
     _, isolation, restart = (fault.end_ns - fault.start_ns for fault in Phases.of(finished.recording).faults)
     assert restart < 3.6 * NS_PER_S < isolation

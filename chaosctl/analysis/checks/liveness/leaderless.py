@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks.consensus.takeovers import POLLING_MARGIN_NS
+from chaosctl.analysis.checks.consensus.leader_changes import POLLING_MARGIN_NS
 from chaosctl.analysis.checks.liveness.standstill import Standstill, rows_ended_by
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.history.leadership import terms_of

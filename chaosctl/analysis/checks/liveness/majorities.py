@@ -35,7 +35,7 @@ class MajorityGoesOn:
 
     A service gets this check if three or more of its nodes know each other, unless it promises `no-failover`. Nodes are
     healthy if no fault touches them, their links to each other, or another service. A leader that is only slow, stalled
-    or partly cut off demands no takeover. Nor is a leader demanded while a node can call elections, but cannot hear.
+    or partly cut off demands no failover. Nor is a leader demanded while a node can call elections, but cannot hear.
 
     A store fails if it serves nothing for `recovery_timeout` whichever node is away. If only one node stops it, as a
     fixed primary does, it passes, and the report names that single point of failure.

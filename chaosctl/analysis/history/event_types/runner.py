@@ -306,12 +306,12 @@ class WriteTorn(RunnerEvent):
 class FaultLengthened(RunnerEvent):
     """The runner extended a fault to `length_ns`, so that the fault outlasts an election.
 
-    `takeover_ns` is the longest time that a new leader has needed to take over so far.
+    `failover_ns` is the longest time that a new leader has needed to take over so far.
     """
 
     fault: str
     length_ns: int
-    takeover_ns: int
+    failover_ns: int
 
 
 class NotTried(RunnerEvent):

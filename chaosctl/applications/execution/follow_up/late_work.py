@@ -199,7 +199,7 @@ class LateWork:
         absence = self.trial.injection.absence
         fault = self.trial.fault
         has_leader_crashed = isinstance(fault, FailoverTrial) and fault.is_crash and not fault.standby
-        if not (has_leader_crashed and absence) or absence.takeover_s is not None:
+        if not (has_leader_crashed and absence) or absence.failover_s is not None:
             return []
         program = self.harness.reference.warm_up.services[fault.failed_service]
         return program.leases if program.has_standby else []

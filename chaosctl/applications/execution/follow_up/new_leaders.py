@@ -36,18 +36,18 @@ class NewLeaders:
         return any((program, step) not in self._tried for program in programs)
 
     async def add_runs(self, steps: Sequence[ScenarioStep]) -> None:
-        """Observe a takeover of each program. If these steps give it no work, another step shows what it writes."""
+        """Observe a failover of each program. If these steps give it no work, another step shows what it writes."""
         for program in self.replicas.first_active:
             jobs = [step for step in self.harness.steps() if program in {each.source for each in step.background_work}]
             own_jobs = [step for step in jobs if step in steps]
             for step in own_jobs or jobs[:1]:
                 if (program, step) not in self._tried:
                     self._tried.add((program, step))
-                    self.health.note_restart()  # The takeover restarts the replicas that met the fault.
+                    self.health.note_restart()  # The failover restarts the replicas that met the fault.
                     with suppress(Diverged):
-                        await self._observe_takeover(program, step)
+                        await self._observe_failover(program, step)
 
-    async def _observe_takeover(self, program: str, step: ScenarioStep) -> None:
+    async def _observe_failover(self, program: str, step: ScenarioStep) -> None:
         """Make a reference run in which another replica does the work than in the warm-up.
 
         All replicas are killed while they are idle. The leader of the warm-up stays down until the work is done.

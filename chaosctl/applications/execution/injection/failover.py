@@ -166,10 +166,10 @@ class _ActiveFailover(Failover):
     async def during_hold(self, held: LabelledMessage, /) -> None:
         node = held.source if held.source in self._nodes else held.dest
         failed = self._fail(node, struck_by=self._crash)
-        await self._wait_for_takeover(failed, held)
+        await self._wait_for_failover(failed, held)
         await self._wait_one_round()
 
-    async def _wait_for_takeover(self, failed: _FailedReplica, held: LabelledMessage) -> None:
+    async def _wait_for_failover(self, failed: _FailedReplica, held: LabelledMessage) -> None:
         """Wait until another replica does the request's work, or polls as only the active one does.
 
         `absence` gets the time that this took. If no replica takes over, the lease may simply be longer than our wait,
@@ -192,12 +192,12 @@ class _ActiveFailover(Failover):
             return None
 
         # Wait for the full timeout only if the program may have a leader, and no trial has waited for this in vain.
-        wait_key = f"no takeover after the {self.table.by} of {self._service}"
+        wait_key = f"no failover after the {self.table.by} of {self._service}"
         is_expected = warm_up.services[self._service].may_have_leader and wait_key not in self.futile_waits
         timeout_ns = application.timeout_ns if is_expected else application.settle_ns
         await self._clock.wait_while(lambda: first_sign_ns() is None, timeout_ns=timeout_ns)
         if sign_ns := first_sign_ns():
-            self.absence = replace(self.absence, takeover_s=(sign_ns - held.time_ns) / NS_PER_S)
+            self.absence = replace(self.absence, failover_s=(sign_ns - held.time_ns) / NS_PER_S)
         else:
             self.futile_waits.add(wait_key)
             self._note_lease_left(failed, self.absence)

@@ -67,7 +67,7 @@ class RaceRun:
 
         after_release = self._client.activity_since(during_hold.released_ns)
         has_overlapped = during_hold.has_overtaken or _second_got_shared_connection(during_hold.held, after_release)
-        # A takeover also races with the held request.
+        # A failover also races with the held request.
         second_messages = during_hold.before_second + during_hold.of_second
         result = during_hold.result
         # If the second request was answered only after the release, the messages of both requests are mixed from then

@@ -116,7 +116,7 @@ class Replicas:
         return sorted(leases)
 
     def learn_election(self, name: str, reference_run: ReferenceRun) -> None:
-        """Add to a program's leases the tables and keys that this run with a takeover changed, and no request changes.
+        """Add to a program's leases the tables and keys that this run with a failover changed, and no request changes.
 
         An example is a table that stores the highest fencing token.
         """

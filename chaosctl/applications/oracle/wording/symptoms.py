@@ -25,8 +25,8 @@ from chaosctl.applications.oracle.rules.endings import Ending, EndingDiff, Trial
 from chaosctl.applications.oracle.rules.harm import DataHarm, reversed_columns
 from chaosctl.applications.oracle.rules.partial_work import Between
 from chaosctl.applications.oracle.wording.differences import DifferenceLine, cell_text, lines_of, names_text
+from chaosctl.applications.oracle.wording.failovers import absence_details
 from chaosctl.applications.oracle.wording.holds import how_held
-from chaosctl.applications.oracle.wording.takeovers import absence_details
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.names import is_inside
 

@@ -63,7 +63,7 @@ LEADER_WORKERS = Pattern(
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,
-    price={"takeover-time": "until a node became leader", "tasks-repeated": ""},
+    price={"failover-time": "until a node became leader", "tasks-repeated": ""},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",
@@ -77,7 +77,7 @@ LEADER_WORKERS = Pattern(
         "system.options.batch": [1, 4],
         "system.options.assign_cost": ["0s", "2ms"],
     },
-    takeover_quorum=majority,
+    failover_quorum=majority,
     quorum_role="arbiter",
     serving_role="arbiter",
     game=(

@@ -13,7 +13,7 @@ A standby first joins, and gets the whole table of tasks. What follows depends o
 
 - "hot": `commit` sends every change, and waits until each standby that may take over has it on disk.
 - "cold": `commit` waits only for the leader's disk, and `ship_checkpoints` sends the whole table from time to time.
-  Workers keep their results until a checkpoint has them, so that a takeover loses none.
+  Workers keep their results until a checkpoint has them, so that a failover loses none.
 """
 
 from itertools import chain
@@ -235,7 +235,7 @@ class LeaderTerm:
         await self.role.send(worker, Assign(epoch=self.epoch, orders=orders))
 
     async def receive_result(self, done: Done) -> None:
-        """Count a worker's result if it is for the latest assignment. Release it once no takeover can lose it."""
+        """Count a worker's result if it is for the latest assignment. Release it once no failover can lose it."""
         held = done.held
         if self.table.counts_as_result(held):
             self.schedule.late_at.pop(done.src, None)  # It gets tasks again.

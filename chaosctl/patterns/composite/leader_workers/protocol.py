@@ -438,7 +438,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
         """How long a supervisor waits for the answer to a message with the whole table, in seconds."""
         return 2 * self.suspect
 
-    def why_no_takeover(self, placement: Mapping[str, Sequence[str]]) -> str:
+    def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:
         """Return why no standby can replace a failed leader by itself, if so."""
         supervisors, arbiters = placement["supervisor"], placement["arbiter"]
         if self.standby == "none" or len(supervisors) == 1:

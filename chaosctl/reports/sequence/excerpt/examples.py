@@ -58,7 +58,7 @@ class ExampleCalls:
         start_ns, end_ns = scope.start_ns, scope.end_ns
         workload = workload_calls(recording)
         self._during = [call for call in workload if start_ns <= call.ended_ns and call.due_ns <= end_ns]
-        self._takeover = next((term for term in terms_of(recording) if start_ns < term.start_ns <= end_ns), None)
+        self._failover = next((term for term in terms_of(recording) if start_ns < term.start_ns <= end_ns), None)
 
         self._eventful_threads = {event.thread for event in logs.notable_events}
         self._hit_threads: set[Thread] = set()  # Threads with a request that was lost or hit by a fault.
@@ -90,19 +90,19 @@ class ExampleCalls:
         if not self._needs_effect_of_fault():
             return None
         at_new_leader = []
-        if takeover := self._takeover:
-            at_new_leader = [call for call in self._served_candidates[:MAX_CANDIDATES] if call.node == takeover.node]
+        if failover := self._failover:
+            at_new_leader = [call for call in self._served_candidates[:MAX_CANDIDATES] if call.node == failover.node]
         return self._best(at_new_leader or self._served_candidates)
 
     def _unserved(self) -> Call | None:
         candidates = self._unserved_candidates[:MAX_CANDIDATES]
-        if self._takeover and candidates:  # An election and two other operations leave little room.
+        if self._failover and candidates:  # An election and two other operations leave little room.
             return min(candidates, key=lambda call: len(self._request_types(call)))
         return self._best(candidates)
 
     def _conflicting_with(self, served: Call) -> Call | None:
         """Return a call that does the same on another side of a partition. If all sides serve, they may disagree."""
-        if self._is_harm_shown or self._takeover or self._unserved_candidates:
+        if self._is_harm_shown or self._failover or self._unserved_candidates:
             return None
         fault = self._scope.faults[0]
         others = set().union(*(group for group in fault.row.groups if served.node not in group))
@@ -111,7 +111,7 @@ class ExampleCalls:
 
     @cached_property
     def _served_candidates(self) -> list[Call]:
-        since_ns = self._takeover.start_ns if self._takeover else self._scope.start_ns
+        since_ns = self._failover.start_ns if self._failover else self._scope.start_ns
         return [call for call in self._during if call.due_ns > since_ns and call.outcome == "ok"]
 
     @cached_property
@@ -127,7 +127,7 @@ class ExampleCalls:
             return False
         if self._has_victim and self._scope.is_of_failure:  # The victim shows the cause, and the evidence its effect.
             return False
-        if self._takeover:  # The reader wants to see the new leader serve.
+        if self._failover:  # The reader wants to see the new leader serve.
             return True
         return not (self._has_victim or self._has_evidence)
 

@@ -7,7 +7,7 @@ import pytest
 
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.judge import judge_trials
-from chaosctl.applications.oracle.wording.takeovers import takeover_remarks
+from chaosctl.applications.oracle.wording.failovers import failover_remarks
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.runs import copy_example, run_trial
 
@@ -72,5 +72,5 @@ def test_the_token_of_a_new_leader_is_no_finding(by):
 def test_a_lease_that_is_not_outlasted_is_named_with_its_length():
     run_trial("fixed", failover("pause"), ExitCode.PASSED, 'system.environment.LEASE_MS="600000"')
     reference, _ = judge_trials(read_run(Path("results/fixed/latest").resolve()).recording, [])
-    (remark,) = takeover_remarks(reference.trials, reference.warm_up)
+    (remark,) = failover_remarks(reference.trials, reference.warm_up)
     assert re.search(r"leader had (59\d|600) s left", remark)

@@ -113,7 +113,7 @@ def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
 @pytest.mark.parametrize(("standby", "startup_s"), [("hot", 0), ("cold", COLD_STARTUP_S)])
 def test_only_a_cold_standby_takes_time_to_start(standby, startup_s, simulate):
     run = simulate(TWO_TASKS_AND_A_CRASH, overrides=[f'system.options.standby="{standby}"'])
-    assert run.metric("takeover-time") == pytest.approx(SUSPECT_S + startup_s, abs=0.05)
+    assert run.metric("failover-time") == pytest.approx(SUSPECT_S + startup_s, abs=0.05)
 
 
 @pytest.mark.conformance

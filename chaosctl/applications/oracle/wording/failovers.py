@@ -1,6 +1,6 @@
 """What does a report say about a failover: did another replica take over, and after how long?
 
-These are only remarks. A slow takeover is no bug, and neither is a missing one, as long as the data ends up right.
+These are only remarks. A slow failover is no bug, and neither is a missing one, as long as the data ends up right.
 """
 
 from collections import defaultdict
@@ -13,14 +13,14 @@ from chaosctl.applications.records.warm_up import WarmUp
 _STATES: dict[Failure, str] = {"pause": "paused", "isolation": "isolated", "crash": "down"}
 
 
-def takeover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
-    """Yield the longest takeover for each program and kind of fault, or else the longest wait for one."""
+def failover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
+    """Yield the longest failover for each program and kind of fault, or else the longest wait for one."""
     absences_by_fault: defaultdict[tuple[str, str], list[Absence]] = defaultdict(list)
     for trial in trials:
         if trial.injection.absence and trial.active_failure and not trial.not_injected_reason:
             absences_by_fault[trial.fault.failed_service, _STATES[trial.active_failure]].append(trial.injection.absence)
     for (name, state), absences in sorted(absences_by_fault.items()):
-        if times := [each.takeover_s for each in absences if each.takeover_s is not None]:
+        if times := [each.failover_s for each in absences if each.failover_s is not None]:
             yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
         else:
             length_s = max(each.length_s for each in absences)
@@ -47,9 +47,9 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
     if absence is None or not isinstance(fault, FailoverTrial):
         return
     role = "standby" if fault.standby else "active replica"
-    takeover = "" if absence.takeover_s is None else f" Another replica took over after {absence.takeover_s:.1f} s."
+    failover = "" if absence.failover_s is None else f" Another replica took over after {absence.failover_s:.1f} s."
     what = f"was {_STATES[fault.by]} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
-    yield f"The {role} {absence.node} {what}.{takeover}"
+    yield f"The {role} {absence.node} {what}.{failover}"
     if trial.is_follow_up:
         yield "This request came after it was back."
     if is_repeated and not trial.hits_active_replica:

@@ -1,4 +1,4 @@
-"""The verdict on a trial in which one replica fails, and what the report says about the takeover."""
+"""The verdict on a trial in which one replica fails, and what the report says about the failover."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from chaosctl.applications.oracle.verdict.causes import suspect_of
-from chaosctl.applications.oracle.wording.takeovers import takeover_remarks, untested_failovers
+from chaosctl.applications.oracle.wording.failovers import failover_remarks, untested_failovers
 from chaosctl.applications.records.trials import Absence
 from chaosctl.applications.records.warm_up import KnownService
 from tests.applications.oracle.recordings import (
@@ -31,8 +31,8 @@ def with_leader(changes):
 BILLING = with_leader([INVOICE])
 
 
-def failover(changes, by="pause", takeover_s=3.0, run=BILLING, **fields):
-    absence = Absence(node="worker-1", length_s=30, takeover_s=takeover_s)
+def failover(changes, by="pause", failover_s=3.0, run=BILLING, **fields):
+    absence = Absence(node="worker-1", length_s=30, failover_s=failover_s)
     return run.fault(changes, fault=FAILOVER | {"by": by}, absence=absence, **fields)
 
 
@@ -57,12 +57,12 @@ def test_a_crash_excuses_a_second_mail_only_for_the_request_that_it_hit():
 
 
 @pytest.mark.parametrize(
-    ("takeover_s", "text"), [(3.0, "took over 3.0 s after"), (None, "for 30 s. A lease in leases was not outlasted")]
+    ("failover_s", "text"), [(3.0, "took over 3.0 s after"), (None, "for 30 s. A lease in leases was not outlasted")]
 )
-def test_a_takeover_or_its_lack_is_only_a_remark(takeover_s, text):
-    run = failover([INVOICE], takeover_s=takeover_s)
+def test_a_failover_or_its_lack_is_only_a_remark(failover_s, text):
+    run = failover([INVOICE], failover_s=failover_s)
     assert run.verdict() == "pass"
-    assert text in next(takeover_remarks(run.trials, run.warm_up))
+    assert text in next(failover_remarks(run.trials, run.warm_up))
 
 
 def test_a_leader_that_never_failed_is_named():

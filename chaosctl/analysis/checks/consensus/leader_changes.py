@@ -4,7 +4,7 @@
     |────── leader-replaced ─────|                |
     |────── leader-steps-down ────────────────────|
 
-Both the takeover and the stepping down must happen within `recovery_timeout`. An *overlap* is a time in which two nodes
+Both the failover and the stepping down must happen within `recovery_timeout`. An *overlap* is a time in which two nodes
 claim to lead. An overlap that ends within the timeout is no failure, because even a correct lease may cause it.
 
 To pass `leader-steps-down`, Raft needs the extension *check-quorum* (D. Ongaro, "Consensus: Bridging Theory and
@@ -45,7 +45,7 @@ NEGLIGIBLE_DELAY_DIVISOR = 20
 """Short delays of a busy machine do not count. If the nodes had 10 s, we ignore each delay below 10 s / 20."""
 
 
-class AwaitedTakeover:
+class AwaitedFailover:
     """The need of `LeaderReplaced`: a fault with `until = "takeover"` must have hit a leader."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
@@ -65,7 +65,7 @@ class LeaderReplaced:
 
     harm = Harm("leader left without a successor", is_outage=True)
     timing = Timing.TRUE_TIMES
-    needs = (AwaitedTakeover(),)
+    needs = (AwaitedFailover(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         """Look for a failed leader without a successor, and decide whether the system is to blame.
@@ -75,12 +75,12 @@ class LeaderReplaced:
         violation.
         """
         failures = _counted_failures(recording)
-        result = passed("Another node took over from each leader that failed.", takeovers=len(failures))
+        result = passed("Another node took over from each leader that failed.", failovers=len(failures))
         # An interrupted run cannot pass, but a violation that happened before the interrupt still counts.
         result = CompleteRun().unmet_in(recording) or result
         timeout_ns = recording.info.timing.recovery_timeout_ns
         for fault, old_term, successor in failures:
-            # The runner keeps such a fault going until a takeover or the timeout, unless the run is interrupted.
+            # The runner keeps such a fault going until a failover or the timeout, unless the run is interrupted.
             had_its_time = recording.complete or fault.end_ns - fault.start_ns >= timeout_ns
             if successor or not had_its_time:
                 continue
@@ -104,7 +104,7 @@ class LeaderReplaced:
                 return _unless_machine_was_busy(finding, recording, fault.start_ns, fault.end_ns)
             result = untested(why).with_advice(
                 f'{advice} If that is the design, write promise = "no-failover" in [expect]. '
-                "If it is a bug, a threshold on takeover-time makes it fail."
+                "If it is a bug, a threshold on failover-time makes it fail."
             )
         return result
 
@@ -152,7 +152,7 @@ def _find_lasting_overlap(
     for overlap in overlaps:
         since_ns = min([overlap.start_ns, *(fault.start_ns for fault in _causes_of(overlap, faults))])
         has_outlasted = overlap.end_ns - since_ns >= timeout_ns + POLLING_MARGIN_NS
-        # The timeout runs from the start of the fault, so a slow takeover may use up most of it before the overlap
+        # The timeout runs from the start of the fault, so a slow failover may use up most of it before the overlap
         # begins. We therefore also require that the overlap itself lasted for half of the timeout.
         if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
             claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]

@@ -32,7 +32,7 @@ def test_a_failed_leader_must_get_a_successor(run, verdict):
         (f"@7100 n1 {QUITS}; @7500 n2 {LEADS}", "fail"),  # Another fault, which the user has asked for.
     ],
 )
-def test_only_the_repetition_of_a_missed_takeover_counts(later, verdict):
+def test_only_the_repetition_of_a_missed_failover_counts(later, verdict):
     run = polled(f"@1500 n1 {QUITS}; @3100 n1 {LEADS}; {later}", 3000)
     run.fault(7000, 9000, name="again", targets=["n1"], keys={"until": "takeover"})
     assert run.check("leader-replaced").result == verdict
@@ -44,7 +44,7 @@ def test_only_the_repetition_of_a_missed_takeover_counts(later, verdict):
         (polled(f"@2000 n2 {LEADS}; @2500 n1 {QUITS}", 4000), "pass"),  # Leases may overlap.
         (polled(f"@2000 n2 {LEADS}; @5090 n1 {QUITS}", 5300), "pass"),  # Just in time, and seen one poll later.
         (polled(f"@2000 n2 {LEADS}; @5400 n1 {QUITS}", 5300), "fail"),
-        (polled(f"@4900 n2 {LEADS}; @5400 n1 {QUITS}", 5300), "unknown"),  # The takeover left it no time.
+        (polled(f"@4900 n2 {LEADS}; @5400 n1 {QUITS}", 5300), "unknown"),  # The failover left it no time.
         (polled(f"@2000 n2 {LEADS}; @3000 n1 {QUITS}; @4000 n1 {LEADS}; @5000 n1 {QUITS}", 5300), "unknown"),
         (polled(f"@2000 n2 {LEADS}; @3100 n1 {QUITS}", 3000, until=None), "pass"),
         (polled(f"@2000 n2 {LEADS}", 3000, until=None), "fail"),  # Not even the end of the fault deposes it.
