@@ -2,8 +2,8 @@
 
 In a game, the *clients' card* is a few sentences that compare what clients were told with the data of the nodes:
 
-    Confirmed: key 0 = 7. It is on n1, n2.
-    Confirmed: key 1 = 8, but no node has it. It is lost.
+    Acknowledged: key 0 = 7. It is on n1, n2.
+    Acknowledged: key 1 = 8, but no node has it. It is lost.
 
 `played.tables` is the data that the nodes have now, and `played.final_tables` is the data that they will have once all
 faults have healed. A card needs both to tell lost data from data that is still on its way. `final_tables` is empty
@@ -30,7 +30,7 @@ def confirmed_writes(played: Played) -> Iterator[CardLine]:
     for key, newest in newest_by_key.items():
         row = f"key {key}"
         value = str(_value_of(newest))
-        told = f"Confirmed: {row} = {value}"
+        told = f"Acknowledged: {row} = {value}"
         holders = _holders(played.tables, row, value)
         if holders:
             yield CardLine(f"{told}. It is on {', '.join(holders)}.")
@@ -39,7 +39,7 @@ def confirmed_writes(played: Played) -> Iterator[CardLine]:
         others = [call for call in writes if _key_of(call) == key and call is not newest]
         is_last = all(call.outcome == "ok" and call.ended_ns < newest.invoked.time for call in others)
         if not is_last:
-            yield CardLine(f"{told}, while another write was under way.")
+            yield CardLine(f"{told}, while another write was in flight.")
         elif played.final_tables and not _holders(played.final_tables, row, value):
             yield CardLine(f"{told}, but no node has it. It is lost.", is_harm=True)
         else:
@@ -63,7 +63,7 @@ def sum_of_accounts(played: Played) -> Iterator[CardLine]:
             f"The accounts hold {held} of {opening}, and will end with {held_in_the_end}: {damage_text}.", is_harm=True
         )
     elif held < opening:
-        yield CardLine(f"{held} in the accounts + {opening - held} on its way = {opening}.")
+        yield CardLine(f"{held} in the accounts + {opening - held} in flight = {opening}.")
     elif held > opening:
         yield CardLine(f"{held} in the accounts - {held - opening} still to be debited = {opening}.")
     else:
@@ -83,7 +83,7 @@ def _stale_read(played: Played) -> Iterator[CardLine]:
         return
     for write in reversed(writes):
         if written_ns[value] < write.invoked.time and write.ended_ns < read.invoked.time:
-            yield CardLine(f"The read at {read.node} has missed key {key} = {_value_of(write)}.", is_harm=True)
+            yield CardLine(f"The read at {read.node} is stale: it missed key {key} = {_value_of(write)}.", is_harm=True)
             return
 
 

@@ -55,7 +55,7 @@ function drawItems(list, items) {
 
 function drawClientCard(list) {
   const [answers, lines, , failedRequests] = frame.card;
-  if (!answers.length) add(list, "p", { class: "answer" }, "Nobody has asked yet.");
+  if (!answers.length) add(list, "p", { class: "answer" }, "No requests yet.");
   for (const [text, hasFailed] of answers) add(list, "p", { class: hasFailed ? "answer is-unavailable" : "answer", title: text }, text);
   if (failedRequests) add(list, "p", { class: "finding is-unavailable" }, failedRequests);
   for (const [text, isHarm] of lines) add(list, "p", { class: isHarm ? "finding is-harm" : "finding", title: text }, text);

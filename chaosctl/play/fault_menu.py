@@ -55,7 +55,7 @@ class FaultMenu:
         if command.action == "operate":
             return self._operate(command.name, command.nodes, active)
         if not command.nodes:
-            raise MoveRefused("First choose a node, with a click on it.")
+            raise MoveRefused("First click a node to select it.")
         if command.action in ("isolate", "cut", "split"):
             return self._partition(command.action, command.nodes, active)
         return self._node_fault(command, active, armed)
@@ -66,10 +66,10 @@ class FaultMenu:
         if len(nodes) > 1:
             raise MoveRefused("Choose the one node that sends the message, or none.")
         message = dict(self.steps[name])
-        words = f"the next {name} will be lost"
+        words = f"the next {name} will be dropped"
         if nodes:
             message["from"] = nodes[0]
-            words = f"the next {name} of {nodes[0]} will be lost"
+            words = f"the next {name} of {nodes[0]} will be dropped"
         # The message that starts the loss is also the only one that it hits.
         table = {"kind": "loss", "when": message, "match": message | {"count": 1}}
         return PlayerFault(f"drop-{safe_name(message['message'])}", "", table, armed_words=words, is_instant=True)
@@ -108,7 +108,7 @@ class FaultMenu:
             raise MoveRefused("No other node is left. Choose only the nodes of one side.")
         cuts = frozenset(map(frozenset, pairs))
         if cuts <= {cut for fault in active for cut in fault.cuts}:
-            raise MoveRefused("These links are cut already.")
+            raise MoveRefused("These links are already cut.")
         if _nodes_in("down", active).issuperset(nodes):
             raise MoveRefused(f"{_nodes_are(nodes)} down, so no message would be lost.")
         return PlayerFault(_name(action, nodes), words, table, cuts=cuts)
@@ -133,7 +133,7 @@ class FaultMenu:
         """Return a crash that strikes at once, or for "arm", at the next step that the command names."""
         nodes = command.nodes
         if affected := [node for node in nodes if node in _nodes_in("down", armed)]:
-            raise MoveRefused(f"A crash of {name_nodes(affected)} is armed already.")
+            raise MoveRefused(f"A crash of {name_nodes(affected)} is already armed.")
         table = {"kind": "crash", "target": _target(nodes)}
         crash = PlayerFault(_name("crash", nodes), f"{_nodes_are(nodes)} down", table, "down", frozenset(nodes))
         if command.action == "crash":
@@ -153,7 +153,7 @@ def fault_to_drop(message_id: Any, now_ns: int, messages: Sequence[MessageRow]) 
     rows = [row for row in messages if row.id == message_id and row.time <= now_ns]
     # A second row means that the message has arrived, or is lost. And no fault can start before time 0.
     if len(rows) != 1 or rows[0].time <= 0:
-        raise MoveRefused("This message is not under way. Rewind to drop it.")
+        raise MoveRefused("This message is not in flight. Rewind to drop it.")
     [sent] = rows
     alike = [
         row.id

@@ -101,7 +101,7 @@ class Game:
             raise MoveRefused(f"A game has at most {MAX_MOVES} moves.")
 
         if command.action in ("send", "load-off", "drop", "drop-next") and not self.is_simulated:
-            raise MoveRefused("Only a simulation has this move.")
+            raise MoveRefused("This move is only available in simulation.")
         nodes = [node for node in self.info.nodes if node in command.nodes]
         move = self._move_for(msgspec.structs.replace(command, nodes=nodes), earlier, now_ns, rows)
         faults = [move.start.table] if move.start else []
@@ -122,7 +122,7 @@ class Game:
                 return Move(time_ns, None, ends=tuple(fault.name for fault in faults_to_end(command, active, armed)))
             case "load-off":
                 if not self.has_load(earlier):
-                    raise MoveRefused("The load is off already.")
+                    raise MoveRefused("The load is already off.")
                 sent = self._script_of_sent_operations(earlier, time_ns, rows)
                 return Move(time_ns, None, turns_load_off=True, script=sent)
             case "send":
@@ -176,9 +176,9 @@ class Game:
         takers = serving if named.issubset(serving) else sorted(named)
         node, *others = command.nodes or takers  # The player need not choose if only one node takes it.
         if others:
-            raise MoveRefused("First choose the one node that gets the operation, with a click on it.")
+            raise MoveRefused("First click the one node that should receive the operation.")
         if node not in takers:
-            raise MoveRefused(f"{node} takes no {command.name}. Send it to {' or '.join(takers)}.")
+            raise MoveRefused(f"{node} does not accept {command.name}. Send it to {' or '.join(takers)}.")
         try:
             self.plan.workload.scripted(command.name, command.value)
         except ValueError as error:

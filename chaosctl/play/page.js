@@ -81,7 +81,7 @@ function typedValue() {
 function showMessage({ id, from, to, type, content, isLost, arrivedNs }) {
   if (setup.speeds.length) post("time", { action: "stop", value: Math.min(shownNs, (arrivedNs ?? Infinity) - 1e5) / 1e9 });
   $("message").hidden = false;
-  $("message-title").textContent = `${type}, from ${from || "a client"} to ${to || "a client"}${isLost ? ": it is lost" : ""}`;
+  $("message-title").textContent = `${type}, from ${from || "a client"} to ${to || "a client"}${isLost ? ": dropped" : ""}`;
   $("content").textContent = content.replaceAll(',"', ', "');
   $("drop").hidden = isLost || !setup.speeds.length;
   $("drop").onclick = () => move("drop", [], "", id);
@@ -94,7 +94,7 @@ function choose(name) {
 }
 
 function showNotice(refusal = "") {
-  const fallback = setup.has_leader ? " Without a choice, it hits the leader." : "";
+  const fallback = setup.has_leader ? " The default target is the leader." : "";
   const advice = chosen.size
     ? `Chosen: ${[...chosen].join(", ")}. Now make a move, or choose more nodes.`
     : `Click nodes, and then a move.${fallback} Click a link to cut it, or a message to read it.`;
@@ -267,7 +267,7 @@ function drawTimeline(list) {
 function hint() {
   if (setup.challenge) return "";
   if (setup.has_leader) return "Try this: crash the leader, or isolate it.";
-  return "Try this: isolate a node for a while, and watch whether its clients are served.";
+  return "Try this: isolate a node for a while, and watch whether its requests succeed.";
 }
 
 function drawComparison(table) {
@@ -327,10 +327,10 @@ function drawForecast(line) {
     add(line, "span", {}, why);
     if (frame.has_load) add(line, "span", {}, ` Downtime: ${downtime}.`);
   } else if (frame.has_moves && setup.speeds.length) {
-    line.textContent = "Working out the verdict ...";
+    line.textContent = "Computing the verdict ...";
   } else {
     const when = setup.speeds.length ? "After each move, this line says" : "When you finish, chaosctl says";
-    line.textContent = `${hint()} ${when} whether the system has kept its promises. A game lasts at most ${setup.max_length_ns / 1e9} s on its clock.`;
+    line.textContent = `${hint()} ${when} whether the system's guarantees held. A game lasts at most ${setup.max_length_ns / 1e9} s on its clock.`;
   }
 }
 
@@ -355,7 +355,7 @@ function draw() {
   $("result").hidden = !frame.is_over;
   redraw("forecast", [frame.forecast, frame.has_moves, frame.faults.length], drawForecast);
   redraw("faults", frame.faults, (list) => {
-    for (const [name, words] of frame.faults) add(list, "button", { title: "End this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
+    for (const [name, words] of frame.faults) add(list, "button", { title: "Heal this fault" }, `${words} ✕`).onclick = () => move("end", [], name);
   });
   $("summary").title = $("summary").textContent = (frame.comparison?.shows_remedy ? [] : [setup.summary, setup.system, frame.conditions]).filter(Boolean).join(" · ");
   if (frame.card && !frame.comparison?.shows_remedy) [, , isMet] = frame.card;
@@ -399,7 +399,7 @@ async function main() {
       frame = await (await fetch("frame")).json();
       frameAtMs = performance.now();
     } catch {
-      $("clock").textContent = "No answer: see the terminal";
+      $("clock").textContent = "No response: see the terminal";
       await new Promise((resolve) => setTimeout(resolve, 1000));
       continue;
     }

@@ -318,13 +318,13 @@ def typed_words(call: Call, workload: Workload) -> str:
 def exchange_words(call: Call, workload: Workload) -> str:
     """Return an operation with its answer, such as "read key 1 → ok: value 36"."""
     if call.completed is None:
-        answer = "no answer yet"
+        answer = "no response yet"
     elif isinstance(call.result, dict) and call.invoked.f not in workload.idempotent:
         answer = "ok"  # The other fields of an update's answer are for the checks.
     elif call.outcome == "ok":
         answer = answer_words(call)
     else:
-        answer = printable(call.error.replace("-", " ") or "no answer")
+        answer = printable(call.error.replace("-", " ") or "no response")
     return f"{typed_words(call, workload)} → {answer}"
 
 
@@ -372,4 +372,4 @@ def _rival_leaders(recording: Recording) -> str:
     if not any(overlap.end_ns == end_ns for overlap in overlaps_of(recording)):
         return ""
     leaders = sorted({term.node for term in terms_of(recording) if known_until_ns(recording, term) == end_ns})
-    return f"{name_nodes(leaders)} each believe that they lead."
+    return f"{name_nodes(leaders)} each claim to be leader."

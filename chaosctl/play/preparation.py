@@ -127,8 +127,8 @@ def _folder_for_saving(source: Path) -> Path:
         folder = Path()
     if not os.access(folder, os.W_OK):
         raise BadInput(
-            f"{folder.resolve()}: chaosctl would save the game in this folder, but cannot write there. "
-            "Make it writable, or copy the experiment to another folder and play there."
+            f"{folder.resolve()}: chaosctl would save the game in this directory, but cannot write there. "
+            "Make it writable, or copy the experiment to another directory and play there."
         )
     return folder
 

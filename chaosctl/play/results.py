@@ -78,10 +78,10 @@ class JudgedGame(NamedTuple):
                 amount = format_measured(measured, self.run.metrics[name].unit)
                 prices.append(f"{amount} {words}" if words else f"{name}: {amount}")
         if latency := without_faults.metrics.find("latency-p50"):
-            prices.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} usual latency")
+            prices.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} fault-free latency")
         forecast = self.forecast(self.end_ns)
         harm = "none" if forecast.verdict == "pass" else forecast.why
-        return {"harm": harm, "downtime": forecast.downtime, "price": printable("; ".join(prices))}
+        return {"violation": harm, "downtime": forecast.downtime, "cost": printable("; ".join(prices))}
 
     def _downtime(self, summary: Summary) -> str:
         if not self.run.recording.info.load.is_scripted:
@@ -90,10 +90,10 @@ class JudgedGame(NamedTuple):
         calls = workload_calls(self.run.recording)
         unserved_count = sum(map(_is_unserved, calls))
         if unserved_count:
-            return f"{unserved_count} of {len(calls)} not served"
+            return f"{unserved_count} of {len(calls)} requests failed"
         if not calls:
-            return "no client has asked"
-        return f"longest wait {span_text(max(call.elapsed_ns for call in calls) / NS_PER_S)}"
+            return "no requests"
+        return f"max latency {span_text(max(call.elapsed_ns for call in calls) / NS_PER_S)}"
 
 
 class ClientCard(NamedTuple):

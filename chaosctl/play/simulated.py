@@ -294,7 +294,7 @@ class Simulated(Engine):
                 yield
         except ChaosctlError as error:
             self.game.file.save(end_ns, tables)
-            raise RunError(f"{error}\nthe game that has led to this is in {self.game.file.path}") from error
+            raise RunError(f"{error}\nthe game that caused this is in {self.game.file.path}") from error
 
     def _ending_at(self, moves: list[Move], now_ns: int, rows: Rows) -> tuple[int, MoveTables]:
         """Return the `duration` and the tables of the file that is saved if the player finishes at `now_ns`."""
@@ -404,7 +404,7 @@ class Simulated(Engine):
             self.is_paused = True
             self._wanted_remedy = remedy
         else:
-            raise MoveRefused("That design cannot meet these moves.")
+            raise MoveRefused("These moves cannot be replayed with that design.")
 
     def _close_comparison(self) -> None:
         if self.comparison:

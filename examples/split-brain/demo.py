@@ -1,4 +1,4 @@
-"""Run the two experiments of this folder, and print a short summary of what happened to the money.
+"""Run the two experiments of this directory, and print a short summary of what happened to the money.
 
 `make demo` calls it. It uses what every program can use: `chaosctl run --json --all`, and the run's history.
 Its own arguments, such as `--simulate`, go to that command.
@@ -14,13 +14,13 @@ HERE = Path(__file__).resolve().parent
 CHAOSCTL = Path(sys.executable).with_name("chaosctl")
 
 INTRODUCTION = """\
-One bank account, with a copy on each of five nodes. Clients withdraw and deposit
+One bank account, replicated across five nodes. Clients withdraw and deposit
 money through all nodes. For 1.5 s, a partition separates two nodes from three.
 """
 
 CONCLUSION = """
 The line rule = "majority" in the experiment file prevents the loss.
-In return, two nodes could not work during the partition.
+In return, two nodes were unavailable during the partition.
 Evidence:   {chaosctl} run {file}
 Next page:  docs/tutorial.md"""
 
@@ -28,7 +28,7 @@ Next page:  docs/tutorial.md"""
 def main() -> int:
     """Summarize both runs. Return 0, or the exit code of a run that ended unexpectedly."""
     print(INTRODUCTION, flush=True)
-    print('Run 1: both sides may work (rule = "none")', flush=True)
+    print('Run 1: both sides accept writes (rule = "none")', flush=True)
     both = run("both-sides-serve.toml")
     if both["verdict"]["verdict"] != "fail":
         return tell_surprise(both)
@@ -36,7 +36,7 @@ def main() -> int:
     overdrawn = f" The account was overdrawn by {money}." if (money := metric(both, "overdrawn")) else ""
     print(f"  ✗ {metric(both, 'lost-writes')} acknowledged writes were lost after the partition.{overdrawn}")
 
-    print('\nRun 2: only a majority may work (rule = "majority")', flush=True)
+    print('\nRun 2: only a majority accepts writes (rule = "majority")', flush=True)
     majority = run("smaller-side-refuses.toml")
     if majority["verdict"]["verdict"] != "pass":
         return tell_surprise(majority)
@@ -56,7 +56,7 @@ def run(name: str) -> dict:
 
 
 def tell_sides(report: dict) -> None:
-    """Print how many entries each side of the partition acknowledged or refused during the partition."""
+    """Print how many entries each side of the partition acknowledged or rejected during the partition."""
     start, end = (next(row for row in report["faults"] if row["phase"] == phase) for phase in ("applied", "healed"))
     with (Path(report["folder"]) / "history.jsonl").open(encoding="utf-8") as lines:
         rows = [row for row in map(json.loads, lines) if row["f"] in ("withdraw", "deposit")]
@@ -72,7 +72,7 @@ def tell_sides(report: dict) -> None:
         refused = sum(answers[node, "fail", "during"] for node in side)
         story = f"{before + during} withdrawals and deposits"
         if refused > during:  # Requests from before the partition are no part of this story.
-            story = f"{during or 'nothing'} and refused {refused} requests"
+            story = f"{during or 'nothing'} and rejected {refused} requests"
         print(f"    {', '.join(side):<14}acknowledged {story}", flush=True)
 
 
@@ -84,7 +84,7 @@ def metric(report: dict, name: str) -> int:
 def tell_surprise(report: dict) -> int:
     """Report an unexpected result, and how to inspect it."""
     verdict = report["verdict"]
-    print(f"  This run is not as expected. Its verdict is {verdict['verdict']}: {verdict['why']}")
+    print(f"  This result is unexpected. Its verdict is {verdict['verdict']}: {verdict['why']}")
     print(f"  To see more, run: {shortest(CHAOSCTL)} report {shortest(Path(report['folder']).absolute())}")
     return verdict["exit_code"] or 1
 

@@ -313,7 +313,7 @@ def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     options = [] if IS_FULL else ["--simulate"]  # Beside other tests, real processes would run in slow motion.
     result = subprocess.run([sys.executable, program, *options], check=True, capture_output=True, text=True)
     assert "acknowledged writes were lost" in result.stdout
-    assert "acknowledged nothing and refused" in result.stdout
+    assert "acknowledged nothing and rejected" in result.stdout
     assert "None of these was lost" in result.stdout
     assert len(result.stdout.splitlines()) <= 20
 

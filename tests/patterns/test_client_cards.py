@@ -15,7 +15,7 @@ from chaosctl.patterns.client_cards import sum_of_accounts
         (203, Damage(3, "unit of money", "created"), "hold 203 of 200: 3 units of money created."),
         (210, Damage(3, "unit of money", "created"), "210 of 200, and will end with 203: 3 units of money created."),
         (180, Damage(5, "unit of money", "lost"), "180 of 200, and will end with 195: 5 units of money lost."),
-        (190, Damage(1, "acknowledged message", "lost"), "190 in the accounts + 10 on its way = 200."),
+        (190, Damage(1, "acknowledged message", "lost"), "190 in the accounts + 10 in flight = 200."),
     ],
 )
 def test_the_sum_of_the_accounts_fits_the_damage(held, damage, line):

@@ -129,20 +129,20 @@ WITHOUT_EFFECT = {
     "n2 is paused already": [("pause", ["n2"]), ("pause", ["n1", "n2"])],
     "n1 is slow already": [("slow", ["n1"]), ("slow", ["n1"])],
     "no message would be lost": [("crash", ["n1"]), ("isolate", ["n1"])],
-    "cut already": [("isolate", ["n1"]), ("cut", ["n2", "n1"])],
+    "already cut": [("isolate", ["n1"]), ("cut", ["n2", "n1"])],
     "two ends": [("cut", ["n1"])],
     "No other node": [("split", ["n1", "n2", "n3", "n4", "n5"])],
     "No fault is active": [("crash", ["n1"]), ("heal",), ("heal",)],
     "No chosen node is down": [("crash", ["n1"]), ("restart", ["n2"])],
-    "armed already": [("arm", ["n1"], "message vote")] * 2,
-    "of n2 is armed already": [("arm", ["n2"], "message vote"), ("crash", ["n1", "n2"])],
+    "already armed": [("arm", ["n1"], "message vote")] * 2,
+    "of n2 is already armed": [("arm", ["n2"], "message vote"), ("crash", ["n1", "n2"])],
     "choose a step": [("arm", ["n1"], "nothing")],
     "needs a running node among n1": [("crash", ["n1"]), ("operate", ["n1"], "stand")],
-    "load is off already": [("load-off",), ("load-off",)],
-    "the one node that gets": [("send", ["n1", "n2"], "read", 0)],
+    "load is already off": [("load-off",), ("load-off",)],
+    "the one node that should receive": [("send", ["n1", "n2"], "read", 0)],
     "write takes": [("send", ["n1"], "write", 7)],
     "takes \\[key, value": [("send", ["n1"], "write", [[1], 7])],
-    "not under way": [("drop", [], "", 1)],
+    "not in flight": [("drop", [], "", 1)],
     "no node n9": [("crash", ["n9"])],
 }
 
@@ -393,7 +393,7 @@ def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
         go_to(engine, 3000)
         try_remedy(engine, "with a message table")
         assert tables_in(engine.view().snapshots)["balances"] == {"n2": {"a0": "70"}, "n3": {"a1": "100"}}
-        assert card_of(engine).lines == [("170 in the accounts + 30 on its way = 200.", False)]
+        assert card_of(engine).lines == [("170 in the accounts + 30 in flight = 200.", False)]
 
 
 def test_a_broken_variant_is_cured_by_the_correct_protocol():

@@ -61,7 +61,7 @@ def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("pattern", "words"), [("paxos", "refused: ballot 1.n1"), ("raft", "overwrites its entry 2")])
+@pytest.mark.parametrize(("pattern", "words"), [("paxos", "rejected: ballot 1.n1"), ("raft", "overwrites its entry 2")])
 def test_the_timeline_tells_the_step_that_meets_the_challenge(pattern, words):
     with simulating(pattern) as engine:
         go_to(engine, 2000)

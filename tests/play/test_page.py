@@ -83,7 +83,7 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         page = Page(browser, player)
         page.move("split", "n1", "n5")
         page.speed(0.2)
-        page.wait_for_text("#alarm.is-raised", "n4 and n5 each believe that they lead")
+        page.wait_for_text("#alarm.is-raised", "n4 and n5 each claim to be leader")
         assert len(page.texts(".link.is-cut")) == 6
 
         player.post("time", action="stop", value=player.frame()["now_ns"] / 1e9)
@@ -194,7 +194,7 @@ def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser
             if pattern in ("raft", "eventual"):
                 assert page.texts("#logs s, .item s"), "the overwritten value is still there"
             remedy, verdict = next(iter(hint.remedies.items()))
-            assert list(page.cure(remedy)) == ["", "harm", "downtime", "price"]
+            assert list(page.cure(remedy)) == ["", "violation", "downtime", "cost"]
             page.wait_for_text("#forecast", verdict.upper())
             page.click("#close-cure")
             page.wait_for_text("#goal", "Challenge met")

@@ -641,7 +641,7 @@ class NeverExpires(Storefront):
 
 
 class SellsAgain(Stock):
-    """Treats a repeated order as a new one."""
+    """Treats a retried order as a new one."""
 
     violates = "sold-once"
 
@@ -662,7 +662,7 @@ class WholeStock(Stock):
 
 ORDERS = Pattern(
     name="orders",
-    summary="A shop in parts that work without each other and agree later (BASE)",
+    summary="A shop of independent services that are eventually consistent (BASE)",
     roles=AlwaysAnswering({"storefront": Storefront, "stock": Stock, "till": Till}),
     workloads=("shop",),
     checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
@@ -670,7 +670,7 @@ ORDERS = Pattern(
     swarm={"system.options.units": [8, 30], "system.options.expiry": ["150ms", "300ms"]},
     work_fields=("number", "order"),
     key_steps={
-        PlaceOk: "takes an order on its own; it is {status}",
+        PlaceOk: "accepts an order locally; it is {status}",
         Reserve: "reserve a unit for order {number}",
         Settled: "settles order {order}: it is {status}",
     },

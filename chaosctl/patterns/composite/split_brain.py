@@ -107,7 +107,7 @@ class Ask(Message):
 
     term: int
 
-    caption = "ask for entries, term {term}"
+    caption = "fetch entries, term {term}"
 
 
 class Have(Message):
@@ -554,7 +554,7 @@ def money_paid_out(played: Played) -> Iterator[CardLine]:
 
 SPLIT_BRAIN = Pattern(
     name="split-brain",
-    summary="One replicated bank account. During a partition, both sides work or only a majority",
+    summary="One replicated bank account. During a partition, both sides accept writes, or only a majority",
     roles=AlwaysAnswering({"member": AccountMember, "account": Account}),
     roles_on_every_node=("member", "account"),
     workloads=("account",),
@@ -570,7 +570,7 @@ SPLIT_BRAIN = Pattern(
         "leader-agreed",
     ),
     key_steps={
-        BookOk: "confirms entry {place} to a client: balance {balance}",
+        BookOk: "acknowledges entry {place} to a client: balance {balance}",
         Discarded: "discards its diverging entries",
     },
     price={"failover-time": "until a new leader was elected"},
@@ -594,7 +594,7 @@ SPLIT_BRAIN = Pattern(
     ),
     challenge=Challenge(
         "Overdraw the account.",
-        "Split n1 and n2 from the others. When two nodes lead, withdraw all the money on each side.",
+        "Split n1 and n2 from the others. Once there are two leaders, withdraw all the money on each side.",
         lambda played: any(line.is_harm for line in money_paid_out(played)),
         moves=("split", "heal", "send"),
     ),

@@ -18,7 +18,7 @@ class AnswersFirst(Account):
 
 
 class LongestWins(Account):
-    """Keeps the longest copy instead of the newest. Unacknowledged entries of a stale leader survive."""
+    """Keeps the longest log instead of the newest. Unacknowledged entries of a stale leader survive."""
 
     violates = "acknowledged-kept"
 
@@ -28,7 +28,7 @@ class LongestWins(Account):
 
 
 class NoFence(Account):
-    """Accepts entries from any leader, also from an old one."""
+    """Accepts entries from any leader, even a stale one."""
 
     violates = "acknowledged-kept"
 

@@ -128,7 +128,7 @@ class RefusedLog(Message):
 
     promised: Ballot
 
-    caption = "refused log, promised {promised}"
+    caption = "rejected, promised {promised}"
 
 
 class Leading(Message):
@@ -655,9 +655,9 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     """Longest election timeout. Each node draws its timeout between the shortest and the longest. If you set only the
     shortest, this is twice as long."""
     retry: Retry = 0.05
-    """Time until a command is submitted again."""
+    """Time until a command is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a node gives up a command."""
+    """Time until a node times out a command."""
     snapshot: int = 0
     """Number of log entries after which a node saves its state and deletes them. 0 means never."""
     lease: Duration = 0.0
@@ -699,8 +699,8 @@ MULTI_PAXOS = Pattern(
         "workload.rate=0",
     ),
     challenge=Challenge(
-        "Make a running node of this CP store turn a client away.",
-        "Isolate n1, and send n2 a write. When that is confirmed, read the key at n1.",
+        "Make a running node of this CP store reject a request.",
+        "Isolate n1, and send n2 a write. Once it is acknowledged, read the key at n1.",
         is_turned_away,
         moves=("isolate", "heal", "send"),
     ),

@@ -105,7 +105,7 @@ class Refused(Message):
     ballot: Ballot
     promised: Ballot
 
-    caption = "refused {ballot}, promised {promised}"
+    caption = "rejected {ballot}, promised {promised}"
 
 
 class Learn(Message):
@@ -253,7 +253,7 @@ class Proposer(Role["PaxosOptions"]):
         elif self.phase == ACCEPTING:
             proposal = f"{self.value} in ballot {ballot_text(self.ballot)}"
             answered = sorted(self.accepted_by)
-        label = "got promises of" if self.phase == PREPARING else "got acceptances of"
+        label = "promises from" if self.phase == PREPARING else "accepted by"
         return {
             "proposes": proposal,
             label: answered,
@@ -555,8 +555,8 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
     backoff: Pause = 0.01
     """After a rejection, a proposer waits for a random part of this time. It doubles each time, up to 20-fold."""
     proposers: Literal["duelling", "distinguished"] = "duelling"
-    """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
-    answers (2.4).
+    """"duelling": each node proposes the values of its clients. "distinguished": it sends them to the first node that
+    responds (2.4).
     """
     proposer_timeout: Timeout = 0.1
     """With "distinguished" proposers: how long a node waits for that response."""
@@ -581,7 +581,7 @@ def chosen_outcome(final_reads: Sequence[Value | None]) -> str:
 
 WALKTHROUGH = Walkthrough(
     introduction=(
-        "n1 proposes the value 7. During the outage, a client asks n2 for 8, but n2 must adopt 7 if an acceptor of "
+        "n1 proposes the value 7. During the outage, a client proposes 8 at n2, but n2 must adopt 7 if an acceptor of "
         "its majority has accepted 7. Each of the three nodes has all roles, so a proposer crashes together with one "
         "acceptor. Paxos decides only once, so a fault with a late `at` misses these steps."
     ),
@@ -640,7 +640,7 @@ WALKTHROUGH = Walkthrough(
     reactions={
         Proposed: "{nodes} proposed {value} in ballot {ballot[0]}.{ballot[1]}",
         ProposalAccepted: "{nodes} accepted {value} in ballot {ballot[0]}.{ballot[1]}",
-        Remind: "at the next read, its learner asked the acceptors for the value",
+        Remind: "at the next read, its learner queried the acceptors for the value",
     },
 )
 
@@ -662,7 +662,7 @@ PAXOS = Pattern(
         Prepare: "prepare ballot {ballot}",
         Promise: "promise {ballot}, but I have accepted value {accepted.value} in {accepted.ballot}",
         Accept: "accept value {value} in ballot {ballot}?",
-        Refused: "refused: ballot {ballot} is outbid by {promised}",
+        Refused: "rejected: ballot {ballot} is preempted by {promised}",
     },
     price={"time-to-chosen": "after the first proposal", "ballots-wasted": ""},
     options=PaxosOptions,
@@ -680,7 +680,7 @@ PAXOS = Pattern(
     serving_role="proposer",
     game=("system.nodes=3", "workload.rate=0"),
     challenge=Challenge(
-        "Make two proposers duel, until one is refused and has to try again.",
+        "Make two proposers duel, until one is preempted and must retry.",
         "Stop time, send a proposal to n1 and another to n3, and let time run.",
         lambda played: played.reported("refused") and len(played.confirmed("propose")) > 1,
         moves=("send",),

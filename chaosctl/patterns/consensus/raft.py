@@ -478,15 +478,15 @@ class RaftLogOptions(VoterOptions, frozen=True):
     """Timers of the election and the store."""
 
     retry: Retry = 0.05
-    """Time until a command is submitted again."""
+    """Time until a command is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a node gives up a command."""
+    """Time until a node times out a command."""
     batch: Annotated[int, msgspec.Meta(ge=1)] = 200
     """Maximum number of log entries in a message."""
     snapshot: int = 0
     """Number of log entries after which the store saves its state. 0 means never."""
     spares: tuple[str, ...] = ()
-    """Nodes that are no members at first. They have no log, no vote and no clients until an operator adds them."""
+    """Nodes that are not members at first. They have no log, no vote and no clients until an operator adds them."""
 
 
 def last_overwriting(played: Played) -> list[CardLine]:
@@ -541,7 +541,7 @@ RAFT = Pattern(
     game=("system.nodes=5", "system.options.heartbeat=50ms", "workload.options.keys=2", "workload.rate=0"),
     challenge=Challenge(
         "Get an entry into a log, and then have it overwritten.",
-        "Stop time, isolate the leader, and send it a write. Heal the network when another node leads.",
+        "Stop time, isolate the leader, and send it a write. Heal the network once there is a new leader.",
         last_overwriting,
         moves=("isolate", "heal", "send"),
     ),

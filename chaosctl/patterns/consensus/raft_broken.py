@@ -48,7 +48,7 @@ class HalfIsEnough(Voter):
 
 
 class BelievesItself(Voter):
-    """Confirms its leadership without a quorum. An isolated leader does this beside its successor."""
+    """Confirms its leadership without a quorum. An isolated leader still does so after a new one is elected."""
 
     violates = "one-effective-leader"
 
@@ -91,7 +91,7 @@ class AppendsUnsynced(Member):
 
 
 class ChangesAtOnce(Member):
-    """Changes the members before it has committed an entry of its own term. Two majorities then need not overlap."""
+    """Changes the membership before it has committed an entry of its own term. Two majorities then need not overlap."""
 
     violates = "leader-completeness"
 

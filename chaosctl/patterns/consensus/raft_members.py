@@ -47,7 +47,7 @@ class ChangeOk(Message):
 class HandOver(Message):
     """Let me lead."""
 
-    caption = "hand over the lead"
+    caption = "transfer leadership"
 
 
 class HandOverOk(Message):
@@ -59,7 +59,7 @@ class TimeoutNow(Message):
 
     term: int
 
-    caption = "take over now"
+    caption = "timeout now"
 
 
 # Events.
@@ -91,7 +91,7 @@ class HandoverFailed(Event):
     subject: str
     why: str
 
-    caption = "gives up the handover to {subject}, which {why}"
+    caption = "aborts leadership transfer to {subject}, which {why}"
     is_milestone = True
 
 

@@ -160,7 +160,7 @@ class AskSlot(Message):
     client: str
     number: int
 
-    caption = "ask slot"
+    caption = "get read slot"
 
 
 class SlotIs(Message):
@@ -170,7 +170,7 @@ class SlotIs(Message):
     number: int
     slot: int
 
-    caption = "slot is {slot}"
+    caption = "read slot {slot}"
 
 
 class Chosen(Message):

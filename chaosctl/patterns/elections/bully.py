@@ -324,7 +324,7 @@ class BullyOptions(DetectorOptions, frozen=True):
     reply_timeouts: ClassVar = ("answer_timeout",)
 
     rule: Literal["majority", "none"] = "majority"
-    """"majority": the leader works only while a majority of all members responds. "none": the algorithm of the paper,
+    """"majority": the leader serves only while a majority of all members responds. "none": the algorithm of the paper,
     for networks without partitions.
     """
     tie_breaker: str = ""

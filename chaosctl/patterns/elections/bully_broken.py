@@ -6,7 +6,7 @@ from chaosctl.patterns.elections.fencing import NoFence
 
 
 class TieServes(Member):
-    """Treats half of an even number of nodes as a majority. After a partition, both halves work."""
+    """Treats half of an even number of nodes as a majority. During a partition, both halves serve requests."""
 
     violates = "one-effective-leader"
 

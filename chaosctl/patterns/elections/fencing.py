@@ -68,7 +68,7 @@ class Fenced(Event):
     holder: str
     highest: int
 
-    caption = "refuses token {token}, has seen {highest}"
+    caption = "rejects token {token}, has seen {highest}"
     is_milestone = True
 
 

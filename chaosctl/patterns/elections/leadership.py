@@ -33,7 +33,7 @@ class BecameLeader(Event):
     at_most: float | UnsetType = UNSET
     """For a lease: the seconds after which it ends, by any clock that is within the limits."""
 
-    caption = "leads term {term}"
+    caption = "becomes leader (term {term})"
     cells = {"term": "{term}", "follows": ""}
 
 
@@ -65,7 +65,7 @@ class WhoLeads(Message):
 
     forwarded: bool = False
 
-    caption = "who leads"
+    caption = "get leader"
 
 
 class WhoLeadsOk(Message):
@@ -74,7 +74,7 @@ class WhoLeadsOk(Message):
     leader: str
     term: int
 
-    caption = "who leads ok, {leader}"
+    caption = "leader is {leader}"
 
 
 MAX_WAITING_CLIENTS = 1_000

@@ -49,7 +49,7 @@ class Ask(Message):
 
     token: int
 
-    caption = "ask for the lease, token {token}"
+    caption = "request lease, token {token}"
 
 
 class Granted(Message):
@@ -68,7 +68,7 @@ class Refused(Message):
     holder: str
     """The node that has my part of the lease, or "" for nobody."""
 
-    caption = "refused, holder {holder}"
+    caption = "rejected, holder {holder}"
 
 
 class Release(Message):
@@ -295,7 +295,7 @@ class Holder(Role["LeaseOptions"]):
 
 
 class CountsFromReceipt(Holder):
-    """Counts the lease from the moment when the grant arrives. It ends too late, by the delay of the message."""
+    """Counts the lease from the moment when the grant arrives. It expires too late, by the delay of the message."""
 
     violates = "leases-disjoint"
 
@@ -340,7 +340,7 @@ def place_roles(nodes: list[str]) -> Placement:
 
 LEASE = Pattern(
     name="lease",
-    summary="A leader for a limited time, granted by a majority, with fencing tokens",
+    summary="Leader election by a lease that a majority grants, with fencing tokens",
     roles=AlwaysAnswering({"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource}),
     placement=place_roles,
     dedicated_role="resource",

@@ -568,7 +568,7 @@ RAFT_ELECTION = Pattern(
         "leader-agreed",
     ),
     key_steps={
-        ElectionStarted: "hears no leader, and starts an election",
+        ElectionStarted: "times out, and starts an election",
         RequestVote: "vote for me in term {term}?",
         Vote: "vote {granted}",
     },

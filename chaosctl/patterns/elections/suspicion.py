@@ -61,7 +61,7 @@ class NfdOptions(DetectorOptions, frozen=True):
     expects each heartbeat at its own time, and needs synchronised clocks.
     """
     phi: float = PHI_THRESHOLD
-    """With "phi-accrual": level of suspicion that counts. A higher one means fewer errors and later detection."""
+    """With "phi-accrual": suspicion threshold. A higher one means fewer false positives, but later detection."""
     shift: Timeout = 0.1
     """With "nfd-s": how late a heartbeat may be."""
 

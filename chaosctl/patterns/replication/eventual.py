@@ -149,7 +149,7 @@ class HandBack(Message):
     key: str
     state: State
 
-    caption = "hand back {key}, timestamp {state.stamp}"
+    caption = "hand off {key}, timestamp {state.stamp}"
     is_periodic = True
 
 
@@ -164,7 +164,7 @@ class Push(Message):
 
     states: dict[str, State]
 
-    caption = "gossip: my copies"
+    caption = "gossip: my versions"
     is_periodic = True
 
 
@@ -173,7 +173,7 @@ class Newer(Message):
 
     states: dict[str, State]
 
-    caption = "newer copies"
+    caption = "newer versions"
 
 
 # Events.
@@ -536,7 +536,7 @@ class Handoff(Role["EventualOptions"]):
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
-        return {"updates to hand on": Value("hint/", MissedUpdate, len)}
+        return {"pending hints": Value("hint/", MissedUpdate, len)}
 
     async def on_hint(self, hint: Hint) -> None:
         """Merge the hint with earlier ones for the same replica and key.
@@ -603,12 +603,12 @@ class EventualOptions(Options, frozen=True):
     gossip: Pause = 0.05
     """Time between exchanges with a random node. 0 means never."""
     read_repair: bool = True
-    """A read updates old replicas."""
+    """A read updates stale replicas."""
     handoff: bool = True
     """A node keeps writes for an unresponsive replica and sends them later. Such a hint counts towards `w` in place of
     the replica, which is called a sloppy quorum."""
     handoff_interval: Interval = 0.1
-    """Time between the attempts to hand such writes to their replica."""
+    """Time between attempts to deliver such hints to their replica."""
     replica_timeout: Timeout = 0.15
     """Time until a replica counts as unresponsive."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
@@ -641,8 +641,8 @@ EVENTUAL = Pattern(
     serving_role="replica",
     game=("system.nodes=3", "workload.options.keys=2", "workload.rate=0", 'expect.checks=["linearizable"]'),
     challenge=Challenge(
-        "Make this AP store lose a confirmed write.",
-        "Isolate n1, and send n2 a write. When that is confirmed, write the same key at n1. Then heal the network.",
+        "Make this AP store lose an acknowledged write.",
+        "Isolate n1, and send n2 a write. Once it is acknowledged, write the same key at n1. Then heal the network.",
         lambda played: any(line.is_harm for line in confirmed_writes(played)),
         moves=("isolate", "heal", "send"),
     ),

@@ -94,7 +94,7 @@ class AnswersFirst(SuspectingServer):
 
 
 class KeepsOldCopy(SuspectingServer):
-    """Returns as the backup without updating its copy. After the next crash, it returns old values."""
+    """Rejoins as the backup without catching up. After the next crash, it returns stale values."""
 
     violates = "linearizable"
 
@@ -104,7 +104,7 @@ class KeepsOldCopy(SuspectingServer):
 
 NO_PARTITION = Pattern(
     name="no-partition",
-    summary="Primary and backup that treat a timeout as a crash: right for crashes, wrong for partitions",
+    summary="Primary and backup that treat a timeout as a crash: safe under crashes, but not partitions",
     roles=AlwaysAnswering({"server": SuspectingServer}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
@@ -117,5 +117,5 @@ NO_PARTITION = Pattern(
     broken={"answers-first": AnswersFirst, "keeps-old-copy": KeepsOldCopy},
     tolerates=("crash-all", "duplicate", "duplicate-request"),  # Even a slow disk can look like a crash.
     swarm={"system.options.detector": ["fixed", "phi-accrual"], "system.options.suspect": ["150ms", "300ms"]},
-    remedies={"with no failover without an operator": Remedy(["system.pattern=primary-backup"])},
+    remedies={"with manual failover": Remedy(["system.pattern=primary-backup"])},
 )

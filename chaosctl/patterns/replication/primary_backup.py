@@ -119,7 +119,7 @@ class WentAlone(Event):
 
     term: int
 
-    caption = "goes on alone"
+    caption = "continues alone"
     is_milestone = True
 
 
@@ -181,7 +181,7 @@ class Server(Role["PrimaryBackupOptions"]):
         return {
             "keys": Table("key/", Entry, lambda entry: entry.value, label="key"),
             "last write": Value("key/", Entry, lambda rows: f"number {max((row.sequence for row in rows), default=0)}"),
-            "backup lacks": uncopied_count,
+            "backup lag": uncopied_count,
             "backup timeout": Countdown(self.replicate),
         }
 
@@ -456,7 +456,7 @@ class PrimaryBackupOptions(Options, frozen=True):
     backup_timeout: Timeout = 0.15
     """Time until the backup counts as unresponsive. With "synchronous", the primary then rejects new requests."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a node gives up a request."""
+    """Time until a node times out a request."""
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""
 

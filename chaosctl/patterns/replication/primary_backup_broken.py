@@ -6,7 +6,7 @@ from chaosctl.patterns.replication.primary_backup import Entries, Replicate, Rep
 
 
 class ReadsAlone(Server):
-    """Reads without asking the backup. An old primary returns old values."""
+    """Serves reads without contacting the backup. A stale primary returns stale values."""
 
     violates = "linearizable"
 
@@ -15,7 +15,7 @@ class ReadsAlone(Server):
 
 
 class NoFence(Server):
-    """The backup accepts writes of an old primary, which therefore never steps down."""
+    """The backup accepts writes from a stale primary, which therefore never steps down."""
 
     violates = "linearizable"
 

@@ -305,7 +305,7 @@ class RegisterOptions(Options, frozen=True):
     retry: Retry = 0.05
     """Time until an unacknowledged request is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a node gives up a request."""
+    """Time until a node times out a request."""
 
     def quorums(self, usual: int) -> tuple[int, int]:
         """Return how many replicas must answer each of the two phases."""
@@ -324,5 +324,5 @@ QUORUM_REGISTER = Pattern(
     broken=Variants("chaosctl.patterns.replication.quorum_register_broken:BROKEN"),
     quorum=majority,
     client_card=confirmed_writes,
-    remedies={"with quorums of a majority": Remedy(["system.options.r=0", "system.options.w=0"]), **STAY_AVAILABLE},
+    remedies={"with majority quorums": Remedy(["system.options.r=0", "system.options.w=0"]), **STAY_AVAILABLE},
 )

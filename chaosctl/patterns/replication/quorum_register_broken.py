@@ -23,7 +23,7 @@ class NoWriteBack(Replica):
 
 
 class LocalStamp(Replica):
-    """Takes the timestamp of a write only from its own copy. If the copy is old, the write is lost."""
+    """Takes the timestamp of a write only from its local replica. If that is stale, the write is lost."""
 
     violates = "linearizable"
 

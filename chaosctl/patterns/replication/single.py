@@ -114,7 +114,7 @@ class AnswersFirst(Server):
 
 
 class ReadsUnsynced(Server):
-    """Returns a value before it is on disk. A crash takes back what a client has read."""
+    """Returns a value before it is on disk. A crash loses a value that a client has read."""
 
     violates = "linearizable"
 
@@ -128,7 +128,7 @@ class ReadsUnsynced(Server):
 
 SINGLE = Pattern(
     name="single",
-    summary="One node without replication, to compare with",
+    summary="One node without replication, as a baseline",
     roles=AlwaysAnswering({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable",),

@@ -113,7 +113,7 @@ class Prepared(Event):
     effects: Effects
 
     caption = "prepared"
-    cells = {"own part": "prepared"}
+    cells = {"branch": "prepared"}
 
 
 class BranchCommitted(Event, tag="committed"):
@@ -122,7 +122,7 @@ class BranchCommitted(Event, tag="committed"):
     gid: str
 
     caption = "commits"
-    cells = {"own part": "committed"}
+    cells = {"branch": "committed"}
 
 
 class Aborted(Event):
@@ -131,7 +131,7 @@ class Aborted(Event):
     gid: str
 
     caption = "aborts"
-    cells = {"own part": "aborted"}
+    cells = {"branch": "aborted"}
 
 
 class Compensated(Event):
@@ -141,7 +141,7 @@ class Compensated(Event):
 
     caption = "has compensated"
     is_milestone = True
-    cells = {"own part": "compensated"}
+    cells = {"branch": "compensated"}
 
 
 class PartlyCommitted(Event):
@@ -166,7 +166,7 @@ class EmptyRollback(Event):
 
     caption = "has nothing to undo"
     is_milestone = True
-    cells = {"own part": "nothing to undo"}
+    cells = {"branch": "nothing to undo"}
 
 
 class AcceptedTransfer(Event):

@@ -159,7 +159,7 @@ class ConsumeFailed(Message):
     gid: str
     failures: int
 
-    caption = "failed, deliver it later"
+    caption = "failed, redeliver later"
 
 
 class MessageWithdrawn(Event):
@@ -194,9 +194,9 @@ class DeadLettered(Event):
     gid: str
     tries: int
 
-    caption = "gives up after {tries} tries"
+    caption = "gives up after {tries} attempts"
     is_milestone = True
-    cells = {"message": "given up"}
+    cells = {"message": "dead letter"}
 
 
 # The producer and the consumer: every node that holds accounts is both.
@@ -622,13 +622,13 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     half_timeout: Timeout = 0.1
     """How long a producer waits for the broker."""
     check_after: Timeout = 0.15
-    """Time until the broker asks for the outcome of a transaction."""
+    """Time until the broker checks back for the outcome of a transaction."""
     max_checks: Annotated[int, msgspec.Meta(ge=0)] = 0
     """Check-backs without a response after which the broker discards a half message, even if its transaction has
     committed. 0 means no limit, and RocketMQ's default is 15. A restarted broker counts from the beginning.
     """
     retry: Retry = 0.1
-    """Time until the broker repeats a delivery or a check."""
+    """Time until the broker retries a delivery or a check-back."""
     tries: Annotated[int, msgspec.Meta(ge=1)] = DEFAULT_TRIES
     """Deliveries that a consumer may reject before the message becomes a dead letter. Timeouts do not count."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
@@ -717,7 +717,7 @@ WALKTHROUGH = Walkthrough(
 
 MESSAGE_TRANSACTION = Pattern(
     name="message-transaction",
-    summary="A broker hides a message until its transaction has committed, and asks for the outcome if none arrives",
+    summary="A broker hides a message until its transaction has committed, and checks back if no outcome arrives",
     roles=AlwaysAnswering({"broker": Broker, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
@@ -744,7 +744,7 @@ MESSAGE_TRANSACTION = Pattern(
     target_words={"participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of the audits saw half a transfer",
+        "fractured-reads": "of audits saw a partial transfer",
     },
     vulnerable_step=VulnerableStep(
         event="partly_committed", metric="convergence-time", coordinator="broker", left_by=("send",)
@@ -778,7 +778,7 @@ MESSAGE_TRANSACTION = Pattern(
     game=accounts.GAME,
     client_card=sum_of_accounts,
     challenge=Challenge(
-        "Leave a half message without an outcome, so that the broker must ask for it.",
+        "Leave a half message without an outcome, so that the broker must check back.",
         'Drop the next message "end", and send n2 a transfer. The broker then hides the money from the other account.',
         lambda played: played.reported("checked"),
         moves=("drop-next", "send"),

@@ -35,7 +35,7 @@ class NeverChecks(Broker):
 
 
 class IgnoresInbox(ResourceManager):
-    """Does not remember processed messages. A repeated message is applied again."""
+    """Does not deduplicate messages. A redelivered message is applied again."""
 
     violates = "single-effect"
 

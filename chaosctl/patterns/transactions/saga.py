@@ -364,7 +364,7 @@ class SagaOptions(AccountOptions, frozen=True):
     """Time until an unacknowledged step or compensation is retried. Together with `tries`, it decides how long the
     orchestrator waits for a step."""
     tries: int = 3
-    """Attempts until a step before the last one is given up. After a crash, there is no maximum."""
+    """Maximum number of attempts for each step but the last. After a crash, there is no maximum."""
     lock_timeout: Timeout = 0.5
     """How long a transaction waits for a locked row."""
 
@@ -378,7 +378,7 @@ def place_roles(nodes: list[str]) -> Placement:
 WALKTHROUGH = Walkthrough(
     introduction=(
         "The coordinator (orchestrator) n1 transfers money in two steps: a debit at the participant n2, and then a "
-        "credit at the participant n3. It gives up a debit that times out, but retries the last step for ever."
+        "credit at the participant n3. It aborts a debit that times out, but retries the last step indefinitely."
     ),
     script=accounts.one_transfer("n1"),
     steps=(
@@ -439,7 +439,7 @@ SAGA = Pattern(
     target_words={"coordinator": "orchestrator", "participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of the audits saw half a transfer",
+        "fractured-reads": "of audits saw a partial transfer",
     },
     vulnerable_step=VulnerableStep(
         event="partly_committed", metric="convergence-time", coordinator="orchestrator", left_by=("send", "receive")

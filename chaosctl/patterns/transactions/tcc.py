@@ -108,15 +108,15 @@ class Done(Message):
 class Reserved(Prepared, tag="prepared"):
     """A node has committed its Try. Unlike a prepared node of two-phase commit, it holds no lock."""
 
-    caption = "has tried, holds no lock"
-    cells = {"own part": "tried"}
+    caption = "completes Try, holds no lock"
+    cells = {"branch": "tried"}
 
 
 class Confirmed(BranchCommitted, tag="committed"):
     """A node has carried out what its Try had reserved."""
 
     caption = "confirms"
-    cells = {"own part": "confirmed"}
+    cells = {"branch": "confirmed"}
 
 
 class Cancelled(Aborted, tag="aborted"):
@@ -538,12 +538,12 @@ TCC = Pattern(
     walkthrough=WALKTHROUGH,
     key_steps={
         Try: "Try: reserve what this transaction needs",
-        Reserved: "saves its Try, and keeps no lock: others can go on",
+        Reserved: "saves its Try, and holds no lock, so others proceed",
         Decided: "saves its decision to {decision}, cause {cause}",
-        Confirm: "Confirm, to each: carry out what is reserved",
+        Confirm: "Confirm, to each: commit the reservation",
         Cancel: "Cancel, to each: undo the Try",
         Cancelled: "releases its reservation",
-        EmptyRollback: "has nothing to release, and bars a late Try",
+        EmptyRollback: "has nothing to release, and fences a late Try",
     },
     target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
     price={"in-doubt-time": "with money reserved, but no row locked"},
@@ -572,7 +572,7 @@ TCC = Pattern(
     game=accounts.GAME,
     client_card=reservations,
     challenge=Challenge(
-        "Let one transfer succeed. In the next, make a node reserve money, and then give it back.",
+        "Let one transfer succeed. In the next, make a node reserve money, and then release it.",
         "After the first, crash n3 and send another from a0.",
         lambda played: played.confirmed("transfer") and money_given_back(played),
         moves=("crash", "restart", "send"),

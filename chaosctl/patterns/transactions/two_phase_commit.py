@@ -98,7 +98,7 @@ class Worked(Message):
 
     gid: str
 
-    caption = "worked: what next?"
+    caption = "work done"
 
 
 class Prepare(Message):
@@ -171,7 +171,7 @@ class VotedNo(Event):
     why: str
     cause: str
 
-    cells = {"own part": "voted no"}
+    cells = {"branch": "voted no"}
 
 
 class WorkUndone(Event):
@@ -179,8 +179,8 @@ class WorkUndone(Event):
 
     gid: str
 
-    caption = "undoes its work"
-    cells = {"own part": "undone"}
+    caption = "rolls back its work"
+    cells = {"branch": "rolled back"}
 
 
 class ReadOnly(Event):
@@ -188,7 +188,7 @@ class ReadOnly(Event):
 
     gid: str
 
-    cells = {"own part": "read only"}
+    cells = {"branch": "read only"}
 
 
 class Asked(Event):
@@ -741,7 +741,7 @@ WALKTHROUGH = Walkthrough(
         Commit: "the coordinator sent commit to {nodes}",
         BranchCommitted: "{nodes} committed",
         Aborted: "{nodes} rolled back",
-        Absorbed: "a repeated commit had no effect",
+        Absorbed: "a duplicate commit had no effect",
     },
     blocked="rows stayed locked on {nodes}",
 )

@@ -237,7 +237,7 @@ class LostUpdate(TxnStore):
 
 
 class Fractured(TxnStore):
-    """Updates its copy key by key. One read returns keys from different moments."""
+    """Updates its replica key by key. One read returns keys from different moments."""
 
     violates = "snapshot-isolation"
 
@@ -251,7 +251,7 @@ class Fractured(TxnStore):
 
 
 class StaleCopy(TxnStore):
-    """Responds before it updates its copy. The response misses transactions that have already ended."""
+    """Responds before its replica catches up. The response misses transactions that have already committed."""
 
     violates = "strict-serializable"
 
@@ -262,7 +262,7 @@ class StaleCopy(TxnStore):
 
 TXN_STORE = Pattern(
     name="txn-store",
-    summary="Transactions on one node. Copies on the other nodes are updated before each read",
+    summary="Transactions on one node. Replicas on the other nodes catch up before each read",
     roles=AlwaysAnswering({"store": TxnStore}),
     workloads=("txn-list-append", "txn-rw-register"),
     checks=("strict-serializable", "snapshot-isolation", "read-committed"),

@@ -64,9 +64,9 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
 
     tables = step_through(browser)
     marked = [changed for _, changed in tables]
-    assert {"n2 own part": "prepared", "n3 own part": "prepared"} in marked
-    assert {"n2 own part": "committed"} in marked
-    assert {"n3 own part": "aborted"} in marked
+    assert {"n2 branch": "prepared", "n3 branch": "prepared"} in marked
+    assert {"n2 branch": "committed"} in marked
+    assert {"n3 branch": "aborted"} in marked
     assert not any(cells["n1 decision"] == "commit" for cells, _ in tables), "that decision never reached the disk"
 
     browser.find_elements(By.CSS_SELECTOR, ".step")[2].click()

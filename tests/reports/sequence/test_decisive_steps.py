@@ -11,14 +11,14 @@ LATE_WRITE = [r"n.>n6 write, token \d+ \(delayed", r"n.>n6 write, token \d+ \(ar
 BUGS = {
     "tcc/no-idempotence": ["n1>n2 confirm", "n2 confirms", "n2 crash", "n1>n2 confirm", r"n2 confirms \(again"],
     "lease/no-fence": LATE_WRITE,
-    "raft-election/vote-counter": ["n2>n1 vote yes", r"n2>n1 vote yes.*\(duplicate", "n1 leads|n1 .*leader"],
+    "raft-election/vote-counter": ["n2>n1 vote yes", r"n2>n1 vote yes.*\(duplicate", "n1 .*leader"],
     "eventual/volatile-hints": ["client>n1 write", "n1 to itself: hint for n3", "n1 crash", "n3>client ok: no value"],
     "paxos/own-value": [r"\S+>n3 promise 1.n3, has accepted 1", r"n3>\S+ accept 1.n3, value 2"],
     "orders/sells-again": [r"n.>n. reserve", r"n.>n. reserve.*\(duplicate", "n. sells one", "n. sells one"],
     "orders/whole-stock": ["n. sells one, 0 left", "n. sells one, 0 left"],
     "raft-election/no-fence": LATE_WRITE,
     "raft-election/half-quorum": [r"n.,n.>n2 vote yes.*\(not waited for"],
-    "eventual/ties-by-arrival": [r"n3>n1 hand back.*\[1\S* n3", r"n1>n3 hand back.*\[1\S* n1"],
+    "eventual/ties-by-arrival": [r"n3>n1 hand off.*\[1\S* n3", r"n1>n3 hand off.*\[1\S* n1"],
     "ring/no-fence": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n2>n1 gossip"],
     "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
@@ -28,7 +28,7 @@ BUGS = {
     "outbox/mark-first": ["n1 message done", "n1 crash"],
     "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives only now", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],
-    "split-brain/no-fence": [r"n4>\S+ ask for entries, term 13", r"n5>\S+ append, term 9 \(arrives", "n5>client ok"],
+    "split-brain/no-fence": [r"n4>\S+ fetch entries, term 13", r"n5>\S+ append, term 9 \(arrives", "n5>client ok"],
     "two-phase-commit/presume-commit": ["n2>n1 inquire", "n1 has no record, presumes commit", "n2 commits"],
 }
 """The rows that follow from the source of each broken variant, in this order."""

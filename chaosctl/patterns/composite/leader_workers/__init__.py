@@ -39,12 +39,12 @@ def fate_of_tasks(played: Played) -> Iterator[CardLine]:
     """Yield how many tasks are confirmed, and how often workers have run one again."""
     runs = [event["task"] for event in played.reported("started") if "task" in event]
     repeat_count = len(runs) - len(set(runs))
-    yield CardLine(f"Tasks confirmed as done: {len(played.confirmed('task'))}. Run again: {repeat_count}.")
+    yield CardLine(f"Tasks completed: {len(played.confirmed('task'))}. Re-executed: {repeat_count}.")
 
 
 LEADER_WORKERS = Pattern(
     name="leader-workers",
-    summary="A leader gives tasks to workers. Standby: none, hot or cold, switched manually or automatically",
+    summary="A leader assigns tasks to workers. Standby: none, hot or cold, with manual or automatic failover",
     roles=AlwaysAnswering({"supervisor": Supervisor, "worker": Worker, "arbiter": Arbiter}),
     workloads=("tasks",),
     checks=(
@@ -88,7 +88,7 @@ LEADER_WORKERS = Pattern(
         "workload.timeout=500ms",
     ),
     challenge=Challenge(
-        "Crash the leader, and get the standby to take over.",
+        "Crash the leader, and fail over to the standby.",
         'Crash n1. This standby waits for an operator, so give it the command "promote".',
         lambda played: played.reported("promoted"),
         moves=("crash", "operate"),

@@ -310,7 +310,7 @@ class LeadsEpoch(Event, tag="became_leader"):
     epoch: int
     by: Reason
 
-    caption = "leads epoch {epoch}"
+    caption = "becomes leader (epoch {epoch})"
     cells = {"epoch": "{epoch}"}
 
 
@@ -339,7 +339,7 @@ class Promoted(Event):
     epoch: int
     by: Reason
 
-    caption = "has taken over"
+    caption = "is promoted"
     is_milestone = True
 
 
@@ -350,7 +350,7 @@ class Serving(Event):
     tasks: int
     done: int
 
-    caption = "serves, knows {tasks} tasks"
+    caption = "is ready, has {tasks} tasks"
 
 
 class Recovered(Event):
@@ -411,15 +411,15 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     only_in: ClassVar = {"checkpoint": Mode("standby", "cold"), "start_cost": Mode("standby", "cold")}
 
     standby: Literal["none", "hot", "cold"] = "hot"
-    """"hot" receives every change at once, "cold" a copy at each `checkpoint`. "none": no standby."""
+    """"hot" receives every change at once, "cold" a snapshot at each `checkpoint`. "none": no standby."""
     switch: Literal["automatic", "manual", "election"] = "automatic"
-    """"automatic": the standby takes over when a majority suspects the leader. "manual": an operator sends `promote`.
+    """"automatic": the standby is promoted when a majority suspects the leader. "manual": an operator sends `promote`.
     "election": the first supervisor that wins an election is the leader. Give this role to every node.
     """
     checkpoint: Interval = 0.2
-    """With "cold": time between copies."""
+    """With "cold": time between checkpoints."""
     start_cost: Duration = 0.2
-    """With "cold": how long the standby needs to start before it can take over."""
+    """With "cold": how long the standby needs to start before it can serve requests."""
     work: Duration = 0.002
     """How long a worker needs for a task."""
     assign_cost: Duration = 0.0
@@ -427,7 +427,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     batch: Annotated[int, msgspec.Meta(ge=1)] = 1
     """Maximum number of tasks in one assignment."""
     task_timeout: Retry = 0.15
-    """Time until an unfinished task goes to another worker. A backlog extends it, and so does each further try."""
+    """Time until an unfinished task goes to another worker. A backlog extends it, and so does each retry."""
     retry: Retry = 0.1
     """Time until an unacknowledged message is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S

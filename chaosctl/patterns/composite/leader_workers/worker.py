@@ -50,7 +50,7 @@ class Worker(Role[LeaderWorkersOptions]):
     def variables(self) -> dict[str, Any]:
         return {
             "obeys": Value("obeyed", tuple[int, str], lambda obeyed: f"{obeyed[1]}, epoch {obeyed[0]}"),
-            "runs tasks": list(self.jobs) or None,
+            "running tasks": list(self.jobs) or None,
             "results kept": Value("held/", HeldTask, len),
         }
 

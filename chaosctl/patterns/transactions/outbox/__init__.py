@@ -42,7 +42,7 @@ def ignored_duplicates(played: Played) -> Iterator[CardLine]:
 WALKTHROUGH = Walkthrough(
     introduction=(
         "The producer n1 transfers money to the consumer n2. Its local commit saves both the debit and the message. "
-        "If the consumer stays down for longer than here, the relay runs out of tries, and reconciliation completes "
+        "If the consumer stays down for longer than here, the relay runs out of retries, and reconciliation completes "
         "the transfer instead."
     ),
     script=accounts.one_transfer("n1"),
@@ -128,14 +128,14 @@ OUTBOX = Pattern(
         Publish: "publish the message from the table",
         Push: "the broker delivers the message",
         Absorbed: "finds it in its inbox, and ignores the duplicate",
-        StepRefused: "refuses its step, so the earlier ones are undone",
+        StepRefused: "rejects its step, so earlier ones are compensated",
         Compensated: "has compensated its step",
-        Delivered: "confirmed: the sender can stop sending it",
+        Delivered: "acknowledged: the sender can stop retrying",
     },
     target_words={"participant": "resource-manager"},
     price={
         "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of the audits saw half a transfer",
+        "fractured-reads": "of audits saw a partial transfer",
     },
     vulnerable_step=VulnerableStep(
         event="message_stored", metric="convergence-time", coordinator="broker", left_by=("send",)

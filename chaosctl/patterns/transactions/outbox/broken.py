@@ -17,7 +17,7 @@ class SendsBeforeCommit(ResourceManager):
 
 
 class IgnoresInbox(ResourceManager):
-    """Does not remember processed messages. A repeated message is applied again."""
+    """Does not deduplicate messages. A redelivered message is applied again."""
 
     violates = "single-effect"
 
@@ -26,7 +26,7 @@ class IgnoresInbox(ResourceManager):
 
 
 class MarksFirst(ResourceManager):
-    """Marks a message as sent before it sends it. If the message is lost, only reconciliation repeats it."""
+    """Marks a message as sent before it sends it. If the message is lost, only reconciliation resends it."""
 
     violates = "eventual-atomicity"
 

@@ -243,9 +243,9 @@ class StepRefused(Event, tag="refused"):
     gid: str
     cause: str
 
-    caption = "refuses, cause {cause}"
+    caption = "rejects, cause {cause}"
     is_milestone = True
-    cells = {"own part": "refused"}
+    cells = {"branch": "rejected"}
 
 
 class Parked(Event):
@@ -257,7 +257,7 @@ class Parked(Event):
     message: str
     tries: int
 
-    caption = "parks the message after {tries} tries"
+    caption = "parks the message after {tries} attempts"
     cells = {"message": "parked"}
 
 
@@ -284,7 +284,7 @@ class Repaired(Event):
 
     caption = "repairs it"
     is_milestone = True
-    cells = {"own part": "repaired"}
+    cells = {"branch": "repaired"}
 
 
 class Damaged(Event):
@@ -293,8 +293,8 @@ class Damaged(Event):
     gid: str
     kind: DiscrepancyKind
 
-    caption = "a row is damaged, {kind}"
-    cells = {"own part": "damaged"}
+    caption = "a row is corrupted, {kind}"
+    cells = {"branch": "corrupted"}
 
 
 # Options.
@@ -316,7 +316,7 @@ class OutboxOptions(AccountOptions, frozen=True):
     """
 
     limit: int = 0
-    """Highest balance of an account. If a transfer would exceed it, the money goes back. 0 means no limit."""
+    """Highest balance of an account. If a transfer would exceed it, the money is refunded. 0 means no limit."""
     poll: Interval = 0.02
     """How often a node reads its message table."""
     retry: Retry = 0.1
