@@ -87,7 +87,7 @@ def compare(
     ] = None,
     commands: Annotated[
         list[str] | None,
-        typer.Option("--command", metavar="COMMAND", help="Compare versions of your program: first the old one."),
+        typer.Option("--command", metavar="COMMAND", help="Compare versions of your program. Give the old one first."),
     ] = None,
     vary: Annotated[
         list[str] | None,
@@ -122,8 +122,8 @@ def compare(
     broken variant is expected to fail on at least one seed. With --command, the exit code is 1 if a later program fails
     a check or threshold that the first one passed, or if its downtime or availability is significantly worse.
 
-    With --vary KEY=LOW..HIGH, chaosctl chooses the values, and tells for which of them all thresholds and checks hold.
-    The exit code is then 0 if any value holds.
+    With --vary KEY=LOW..HIGH, chaosctl chooses the values, and reports for which of them all thresholds and checks
+    hold. The exit code is then 0 if any value passes.
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """

@@ -77,7 +77,7 @@ def _sections(entry: Entry) -> list[str]:
         case FaultEntry():
             sections = [
                 _table_section("keys", entry.keys),
-                _table_section("keys of every kind", entry.common),
+                _table_section("keys common to all kinds", entry.common),
                 _list_section("example", entry.example),
             ]
         case CheckEntry():
@@ -102,7 +102,7 @@ def _crashes_section(table: CrashTable) -> list[str]:
         lines += ["", *_crash_lines(number, row)]
 
     advice = (
-        "To try a step, copy its `when` into a fault without a `target`, which hits the node that reaches the step."
+        "To try a step, copy its `when` into a fault without a `target`, which crashes the node that reaches the step."
         " Under load, a trigger counts the steps of all operations, and the one that it catches may involve other"
         " nodes, or only one. With the default nodes and this script, you get the outcomes above, though"
         " the verdict is unknown if no request succeeds:"
@@ -134,7 +134,7 @@ def _crash_lines(number: int, row: CrashRow) -> list[str]:
 def _triggers_section(when: Triggers) -> list[str]:
     """Return a pattern's messages, events and points, with an example of a fault's `when` for each."""
     rows = {"message": ", ".join(when.message), "event": ", ".join(when.event), "point": ", ".join(when.point)}
-    lines = [*_table_section("what a fault can wait for", rows), "", "for example:"]
+    lines = [*_table_section("what can trigger a fault", rows), "", "for example:"]
     if when.message:
         lines.append(f'  when = {{ message = "{when.message[0]}", nth = 3 }}  # the third one')
     if when.event:

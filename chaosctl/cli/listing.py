@@ -78,8 +78,8 @@ def list_(
 ) -> None:
     """Show experiments, patterns, systems, faults, trials, workloads, checks and metrics.
 
-    KIND is one of these words. With NAME, chaosctl shows all about one of them. Any other words, such as clock skew,
-    XA or 脑裂, search the experiments, patterns, faults, checks and metrics.
+    KIND is one of these words. With NAME, chaosctl shows the details of one of them. Any other words, such as clock
+    skew, XA or 脑裂, search the experiments, patterns, faults, checks and metrics.
 
     Example: chaosctl list faults partition
     """

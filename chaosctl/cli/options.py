@@ -34,11 +34,11 @@ Overrides = Annotated[
     typer.Option("--set", metavar="KEY=VALUE", help="Override a key of the file: workload.clients=16."),
 ]
 
-FirstSeed = Annotated[int, typer.Option(min=0, metavar="NUMBER", help="Count the seeds from this one. Default: 0")]
+FirstSeed = Annotated[int, typer.Option(min=0, metavar="NUMBER", help="Start at this seed. Default: 0")]
 
-Results = Annotated[Path, typer.Option(metavar="FOLDER", help="Write results to this folder. Default: results")]
+Results = Annotated[Path, typer.Option(metavar="DIR", help="Write results to this directory. Default: results")]
 
-RecordedResults = Annotated[Path, typer.Option(metavar="FOLDER", help="Look for runs in this folder. Default: results")]
+RecordedResults = Annotated[Path, typer.Option(metavar="DIR", help="Look for runs in this directory. Default: results")]
 
 WithBaseline = Annotated[
     bool, typer.Option("--baseline", help="Compare with the saved baseline. Exit with 1 if worse.")

@@ -66,7 +66,7 @@ def play(
                 _open_browser(server.address)
                 engine.play()
             with suppress(OSError):  # The terminal may be closed.
-                print_notice("Healing the faults, and judging the game.")
+                print_notice("Healing the faults, and running the checks.")
             run = read_run(engine.finish())
             command.add(run.folder)
             result = _result_of(run, game, results)
@@ -76,7 +76,7 @@ def play(
         finally:
             server.stop(result)
     screen.render(run, full.standard_console())
-    typer.echo(f"\nSaved the game in {printable(str(game.file.path))}. Repeat it, also in CI: {result.command}")
+    typer.echo(f"\nSaved the game in {printable(str(game.file.path))}. Rerun it, here or in CI: {result.command}")
     raise typer.Exit(run.verdict.exit_code if run.verdict else ExitCode.RUN_ERROR)
 
 

@@ -22,7 +22,7 @@ def replay(
 ) -> None:
     """Repeat a recorded simulation and compare the results.
 
-    RUN is a run folder, or an experiment name for its newest run. chaosctl shows the first difference, if any.
+    RUN is a run directory, or an experiment name for its newest run. chaosctl shows the first difference, if any.
     If the pattern is not deterministic, it also names the first random choice that differs.
 
     Example: chaosctl replay raft-election/leader-crash
@@ -46,7 +46,7 @@ def _render(folder: Path, outcome: Replay) -> str:
     width = terminal_width() - len("  recorded  ")
     return "\n".join(
         [
-            f"{signs['fail']} FAIL  {printable(str(folder))}: differs first in {location}",
+            f"{signs['fail']} FAIL  {printable(str(folder))}: first differs in {location}",
             f"  recorded  {printable(divergence.recorded, width)}",
             f"  replayed  {printable(divergence.replayed, width)}",
             *(f"  why       {printable(reason)}" for reason in outcome.reasons),

@@ -40,10 +40,10 @@ def shrink(
 ) -> None:
     """Find the smallest experiment that still fails.
 
-    RUN is a run folder, an experiment file or the name of a built-in experiment. chaosctl removes faults, operations,
-    clients and nodes, and runs each result. It must fail all checks that the first run failed. A real system may not
-    fail in every run, so chaosctl tries each result up to 3 times. In simulation, random loss, duplicates and delays
-    become faults on single messages. That may change the seed.
+    RUN is a run directory, an experiment file or the name of a built-in experiment. chaosctl removes faults,
+    operations, clients and nodes, and runs each candidate. It must fail all checks that the first run failed. A real
+    system may not fail in every run, so chaosctl tries each candidate up to 3 times. In simulation, random loss,
+    duplicates and delays become faults on single messages. That may change the seed.
 
     Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
     """
@@ -92,7 +92,7 @@ def _read_shrinkable_run(folder: Path) -> StoredRun:
     run = read_run(folder)
     if run.recording.info.setup.is_counterexample:
         advice = f"See its steps with: chaosctl report {shell_argument(folder)}"
-        raise BadInput(f"{folder}: `chaosctl verify` has already made this run as short as it can. {advice}") from None
+        raise BadInput(f"{folder}: `chaosctl verify` has already minimized this run. {advice}") from None
     return run
 
 

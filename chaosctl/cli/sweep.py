@@ -63,7 +63,7 @@ def sweep(
     as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Also write sweep.html.")] = False,
 ) -> None:
-    """Repeat your faults with many seeds, and show how results spread.
+    """Repeat your faults with many seeds, and show the distribution of results.
 
     chaosctl simulates built-in patterns on all cores. It runs real systems and your own nodes one at a time. If no seed
     fails, it shows an upper bound on the failure rate. To resume interrupted simulations, run the same command again.

@@ -57,13 +57,13 @@ def try_node(
     concurrency: Annotated[str, _option("NUMBER", "Number of clients. 2n means two per node. Default: 2n")] = "2n",
     time_limit: Annotated[str, _option("SECONDS", "How long the workload runs. Default: 60")] = "60",
     rate: Annotated[float | None, _option("NUMBER", "Operations per second. Default: 10 per node", min=0)] = None,
-    latency: Annotated[str, _option("MILLISECONDS", "Delay of messages between nodes. Default: 5")] = "5",
+    latency: Annotated[str, _option("MILLISECONDS", "Network latency between nodes. Default: 5")] = "5",
     latency_dist: Annotated[
         str, _option("NAME", "constant, uniform or exponential. Default: exponential")
     ] = "exponential",
-    nemesis: Annotated[str, _option("FAULTS", "Faults to apply: partition,kill,pause.")] = "",
+    nemesis: Annotated[str, _option("FAULTS", "Faults to inject: partition,kill,pause.")] = "",
     nemesis_interval: Annotated[
-        str | None, _option("SECONDS", "Length of each fault, and time between faults.")
+        str | None, _option("SECONDS", "Duration of each fault, and time between faults.")
     ] = None,
     topology: Annotated[str | None, _option("NAME", "For broadcast: line, grid, tree2, tree3, tree4 or total.")] = None,
     availability: Annotated[str | None, _option("SHARE", "Required availability: 0.95, 95% or total.")] = None,
@@ -71,7 +71,9 @@ def try_node(
         str, _option("NAMES", "For txn workloads. Default: strict-serializable")
     ] = "strict-serializable",
     key_count: Annotated[int | None, _option("NUMBER", "Number of keys in use at the same time.", min=1)] = None,
-    max_txn_length: Annotated[int | None, _option("NUMBER", "For txn workloads: longest transaction.", min=1)] = None,
+    max_txn_length: Annotated[
+        int | None, _option("NUMBER", "For txn workloads: maximum transaction length.", min=1)
+    ] = None,
     max_writes_per_key: Annotated[int | None, _option("NUMBER", "For txn and kafka: writes per key.", min=1)] = None,
     without: Annotated[
         str, _option("OPERATIONS", "Operations that your program lacks: cas for lin-kv, commit_offsets for kafka.")
@@ -82,9 +84,9 @@ def try_node(
         _option("SECONDS", "Pause before final reads. Default: broadcast/g-set/counters 10, kafka/bank 1, others 0"),
     ] = None,
     recovery_timeout: Annotated[
-        str | None, _option("SECONDS", "Longest wait for nodes to serve again. Default: 30 or more")
+        str | None, _option("SECONDS", "How long to wait for nodes to recover. Default: 30 or more")
     ] = None,
-    seed: Annotated[int | None, _option("NUMBER", "Seed of all random choices. Default: random", min=0)] = None,
+    seed: Annotated[int | None, _option("NUMBER", "Seed for all random choices. Default: random", min=0)] = None,
     test_count: Annotated[
         int, _option("NUMBER", "Repeat the test this many times. Stop at the first failure.", min=1)
     ] = 1,

@@ -42,10 +42,10 @@ class When(TableModel):
     nth: int = Field(1, ge=1)
     """Which occurrence fires the trigger. Counting begins at the fault's `at`, and continues when a node restarts."""
     with_id: bool = False
-    """Counts a message of an application only if its transaction has carried the `{id}` of a new request, which leaves
-    out polling. Each request has its own count."""
+    """Counts a message of an application only if its transaction has carried the `{id}` of a new request, which
+    excludes polling. Each request has its own count."""
     probability: Share = Field(1.0, gt=0, le=1)
-    """The chance that a matching message, event or point is counted."""
+    """The probability that a matching message, event or point is counted."""
 
 
 POWER_CUT: Final = "lose-unsynced"
@@ -155,7 +155,7 @@ class FaultTable(TableModel):
     """What goes wrong: a built-in kind of fault, or a Python file with your own."""
     at: DurationRange | None = None
     """When the fault starts, counted from the start of the workload. With `after`, it counts from the end of that other
-    fault. Default: at once."""
+    fault. Default: immediately."""
     every: DurationRange | None = None
     """Repeats the fault at this interval."""
     duration: DurationRange | None = None
@@ -168,14 +168,14 @@ class FaultTable(TableModel):
     when: When | None = None
     """Starts the fault at a message, an event or a point in the code."""
     target: TargetField | None = None
-    """The nodes that the fault hits: names, a role, a region, `leader`, `follower`, `random`, `minority` or `all`. A
+    """The nodes that the fault affects: names, a role, a region, `leader`, `follower`, `random`, `minority` or `all`. A
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them. With `every`, `each`
     takes the nodes in turn, once each, as a rolling restart does."""
     adaptive: bool = False
-    """Adapts a step of a `stepwise` run to the system, as the default plan does. The step begins when exactly one node
-    leads. A fault of 2.5 s or more is lengthened to outlast an election, and continues while a healthy majority has no
-    leader or serves nothing. If no node takes over, the step is tried once more after a rest. The step is skipped if
-    its links were idle even in a failover. If it stops a majority of the nodes, its downtime is reported apart."""
+    """Adapts a step of a `stepwise` run to the system, as the default plan does. The step begins when there is exactly
+    one leader. A fault of 2.5 s or more is extended to outlast an election, and continues while a healthy majority has
+    no leader or is unavailable. If no failover happens, the step is retried once after a pause. The step is skipped if
+    its links were idle even in a failover. If it stops a majority of the nodes, its downtime is reported separately."""
 
     @property
     def file_point(self) -> str:
@@ -221,9 +221,11 @@ class FaultTable(TableModel):
         if self.target == EACH and (self.when or not self.every):
             yield Contradiction("target", '"each" needs `every`, the time from one node to the next, and no `when`.')
         if self.is_instant and self.duration:
-            yield Contradiction("duration", f"has no effect, because the fault {self.kind} takes no time. Remove it.")
+            yield Contradiction(
+                "duration", f"has no effect, because the fault {self.kind} is instantaneous. Remove it."
+            )
         if self.awaited_leadership() == ONE_LEADER and (self.when or not self.duration):
-            yield Contradiction("until", "needs a `duration` to begin with, and does not go with `when`.")
+            yield Contradiction("until", "needs an initial `duration`, and cannot be combined with `when`.")
 
     def requirements(self) -> Iterator[Requirement]:
         """Yield what this fault needs from the subject. Validation reports the first requirement that is not met."""

@@ -30,7 +30,7 @@ def find_experiment(name_or_path: str, *, prefers_bounds: bool = False) -> Path:
     if path.is_dir():  # `run` takes the files in it, so no other command may take a built-in experiment instead.
         example = min(path.glob("*.toml"), default=None) or resolve_name(name_or_path)
         hint = f"Name one experiment, such as {example}." if example else "Name an experiment file."
-        raise BadInput.in_file(name_or_path, f"this is a folder. {hint}")
+        raise BadInput.in_file(name_or_path, f"this is a directory. {hint}")
     if name := resolve_name(name_or_path, prefers_bounds=prefers_bounds):
         return built_in_file(name)
     raise BadInput.in_file(name_or_path, f"no such file or built-in experiment. {_no_match_hint(path)}")

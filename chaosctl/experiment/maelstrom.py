@@ -229,4 +229,4 @@ def _parse_availability(text: str) -> float:
         share = float(str(parse_share(text)))
         if 0 <= share <= 1:
             return share
-    raise BadInput(f'--availability: must be "total" or a share such as 0.95 or 95%, not {text}')
+    raise BadInput(f'--availability: must be "total" or a ratio such as 0.95 or 95%, not {text}')

@@ -57,7 +57,7 @@ class CpuTable(TableModel):
     message: Duration
     """How long a node needs to receive a message, and again to send one. A node works on one message at a time."""
     queue: int = Field(1000, ge=1, le=100_000)
-    """How many received messages a node can hold, including the one that it works on. Further messages are lost."""
+    """How many received messages a node can hold, including the one that it works on. Further messages are dropped."""
 
 
 MAX_VERIFY_BOUND = 100
@@ -75,9 +75,9 @@ class VerifyTable(TableModel):
     """How many sleeps and timeouts may expire. A timer that leaves its node unchanged, as a resend may, is not
     counted."""
     crashes: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
-    """How often a node may crash, also in the middle of an fsync. It restarts with what it had fsynced."""
+    """How many times a node may crash, even in the middle of an fsync. It restarts with what it had fsynced."""
     duplicates: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
-    """How often a node may get a second copy of a message. A copy is not counted if the node only responds again, or
+    """How many duplicate messages may be delivered. A duplicate is not counted if the node only responds again, or
     has restarted since the first."""
     slow_syncs: int | None = Field(None, ge=0, le=MAX_VERIFY_BOUND)
     """How many fsyncs may take so long that messages and timers are handled meanwhile. All others finish at once."""
@@ -87,7 +87,7 @@ class VerifyTable(TableModel):
     lost: list[str] = []
     """Types of messages that never reach another node, such as heartbeats. This makes the search smaller."""
     reductions: bool = True
-    """Whether the search takes shortcuts that cover many states at once. Turning them off is much slower, but gives a
+    """Whether the search uses state-space reductions. Turning them off is much slower, but gives a
     number of states that you can compare with other model checkers."""
 
 
@@ -97,7 +97,7 @@ class PatternExpect(ExpectTable):
     runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]
     """Where the experiment can run. If you exclude a runtime, give the reason in `why`."""
     why: str = ""
-    """Why `runtimes` excludes a runtime. Whoever tries that runtime gets this text."""
+    """Why `runtimes` excludes a runtime. The error for that runtime shows this text."""
 
 
 class PatternExperiment(Experiment):

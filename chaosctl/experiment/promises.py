@@ -45,16 +45,16 @@ class Promise(NamedTuple):
 
 PROMISES = {
     "eventual": Promise("reads may be stale for a while", ("key-value", "g-counter", "g-set")),
-    "cache": Promise("keys may vanish at any time", ("key-value",)),
-    "at-least-once": Promise("messages may come twice", ("queue",)),
+    "cache": Promise("keys may be evicted at any time", ("key-value",)),
+    "at-least-once": Promise("messages may be delivered twice", ("queue",)),
     "no-fsync": Promise("a power cut may lose data", loses_data_at=("power cut",)),
     "no-power-safety": Promise("a node need not start after a power cut", loses_data_at=("power cut",)),
     "saves-at-stop": Promise("a crash may lose data, but a clean stop saves it", loses_data_at=("crash", "power cut")),
     "no-durability": Promise("any stop may lose data", loses_data_at=("clean stop", "crash", "power cut")),
     "stale-leader": Promise(
-        "an isolated leader may keep its claim, as in Raft without check-quorum", is_about_leaders=True
+        "an isolated leader need not step down, as in Raft without check-quorum", is_about_leaders=True
     ),
-    "no-failover": Promise("the others need not take over or serve when a node fails", is_about_leaders=True),
+    "no-failover": Promise("the cluster need not fail over or stay available when a node fails", is_about_leaders=True),
 }
 
 

@@ -116,7 +116,7 @@ def write_out_role_counts(system: TomlTable, pattern: Pattern, diagnostics: Diag
         system.setdefault("nodes", size)
         roles |= placement
     elif size:
-        diagnostics.add(("system", "nodes"), f"does not fit the counts of the roles. Write nodes = {size}.")
+        diagnostics.add(("system", "nodes"), f"does not match the role counts. Write nodes = {size}.")
     else:
         wanted = " and ".join(f"{count} with the role {role}" for role, count in counts.items())
         problem = f"no cluster of {pattern.name} has {wanted}. See: chaosctl list patterns {pattern.name}"

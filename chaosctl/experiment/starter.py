@@ -27,23 +27,23 @@ _TEMPLATE = """\
 # {name}: {summary}.
 # Check it with `chaosctl validate {file}`, run it with `chaosctl run {file}`.
 name = "{name}"
-description = "{victim} crashes and restarts 1 s later."    # for the report. Change it with the faults.
-duration = "6s"                 # of the workload. Then all faults end, and clients continue for {grace}.
-seed = 1                        # of all random choices. Without it, each run uses another one.
+description = "{victim} crashes and restarts 1 s later."    # shown in the report. Update it with the faults.
+duration = "6s"                 # how long faults may last. Then they heal, and clients continue for {grace}.
+seed = 1                        # fixes all random choices. Without it, each run gets a new seed.
 
 [system]
 pattern = "{pattern}"
 nodes = 5                       # n1 to n5
 {broken}
-[system.options]                # of the pattern, with their defaults
+[system.options]                # the pattern's options, with their defaults
 {system_options}
 [network]
 latency = {{ distribution = "exponential", mean = "1ms" }}
 
 [workload]
 kind = "{workload}"{workload_comment}
-rate = 100                      # operations per second of all clients. For full speed, set `clients` in its place.
-# timeout = "1s"                # without an answer by then, an operation may have happened or not
+rate = 100                      # total operations per second. For a closed loop, set `clients` instead.
+# timeout = "1s"                # an operation that times out may or may not have taken effect
 
 [workload.options]
 {workload_options}

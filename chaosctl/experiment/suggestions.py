@@ -113,7 +113,7 @@ def unknown_name_text(noun: str, word: str, names: Sequence[str], key: str = "")
 
 def unset_variable_text(name: str) -> str:
     closest = nearest_name(name, list(os.environ))
-    advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
+    advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to escape it."
     return f"the environment variable {name} is not set. {advice}"
 
 

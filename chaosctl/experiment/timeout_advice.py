@@ -76,7 +76,7 @@ class TimeoutAdvice:
         verb = "expires" if len(hopeless) == 1 else "expire"
         victims = "Elections and requests" if self._has_elections else "Requests"
         problem = f"{names} {verb} within {_round_trip_text(self._round_trips.between_nodes)}."
-        return f"{problem} {victims} that need so slow a link may fail. `chaosctl validate` suggests values."
+        return f"{problem} {victims} over such a slow link may fail. `chaosctl validate` suggests values."
 
     def server_warning(self, failure_timeout_s: float) -> str:
         """Return the `warning` for a real server whose nodes give up on each other after this time."""
@@ -84,7 +84,7 @@ class TimeoutAdvice:
             return ""
         timeout = f"The server's timeout of {duration_text(failure_timeout_s)}"
         round_trip = _round_trip_text(self._round_trips.between_nodes)
-        return f"{timeout} expires within {round_trip}. Elections that need so slow a link may fail."
+        return f"{timeout} expires within {round_trip}. Elections over such a slow link may fail."
 
     def notes(self) -> Iterator[str]:
         """Yield what a user should know before a run: grown defaults, and times that are too short or too long."""
@@ -95,9 +95,9 @@ class TimeoutAdvice:
                 cause = f"network.timeout_factor = {self._timeouts.factor}"
             else:
                 cause = _round_trip_text(self._round_trips.between_nodes)
-            yield f"These timeouts and intervals follow from {cause}: {_assignments_text(grown)}."
+            yield f"These timeouts and intervals are derived from {cause}: {_assignments_text(grown)}."
         for name, seconds in self._timeouts.following_maxima.items():
-            yield f'system.options.{name} follows the minimum, and is "{duration_text(seconds)}".'
+            yield f'system.options.{name} is derived from the minimum, and is "{duration_text(seconds)}".'
         if self.text:
             yield self.text
         for option in filter(self._timeouts.means_never, self._timeouts.options.values()):
@@ -162,7 +162,7 @@ def _round_trip_text(round_trip: RoundTrip) -> str:
     if round_trip.place:
         words.append(round_trip.place)
     if round_trip.includes_sync:
-        words.append("with its disk sync")
+        words.append("including an fsync")
     return " ".join(words)
 
 

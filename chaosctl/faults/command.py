@@ -36,7 +36,7 @@ class Command(Fault):
     end: list[str] = Field(default_factory=list)
     """The program and arguments that undo the fault."""
     timeout: Duration = Field(10.0, gt=0)
-    """How long each of the two commands may take."""
+    """The timeout for each of the two commands."""
 
     def requirements(self) -> Iterator[Requirement]:
         yield Requirement("kind", FaultNeed.USER_PROGRAMS)

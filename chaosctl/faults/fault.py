@@ -18,7 +18,7 @@ from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.wording import LifelineNotes, Names
 
-BESIDE_TAKEOVER = 'does not go with until = "takeover". Remove this key.'
+BESIDE_TAKEOVER = 'cannot be combined with until = "takeover". Remove this key.'
 
 
 class Fault(FaultTable):

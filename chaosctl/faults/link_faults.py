@@ -303,11 +303,11 @@ class Delay(LinkFault):
 
     kind: Literal["delay"] = "delay"
     amount: DurationRange | None = None
-    """The extra time that each message takes."""
+    """The latency added to each message."""
     jitter: Duration | None = None
     """Each message takes up to this much more or less than `amount`, as in netem. It stands for a uniform `latency`."""
     latency: Latency | None = None
-    """Draws the extra time from a distribution, in place of `amount`."""
+    """Draws the added latency from a distribution, in place of `amount`."""
 
     def written_out(self, node_count: int) -> Self:
         fault = super().written_out(node_count)
@@ -385,7 +385,7 @@ class Delay(LinkFault):
 
 
 class Loss(LinkFault):
-    """Loses some or all messages."""
+    """Drops some or all messages."""
 
     needs_packets = True
     noun = "loss"
@@ -465,11 +465,11 @@ class Reset(LinkFault):
 
     kind: Literal["reset"] = "reset"
     probability: Share = Field(1.0, gt=0, le=1)
-    """The chance of a reset each time that a connection carries data. With less than 1, resets can also hit the middle
-    of a transaction."""
+    """The probability of a reset each time that a connection carries data. With less than 1, resets can also occur in
+    the middle of a transaction."""
     burst: int | None = Field(None, ge=2)
     """Limits the fault to this many resets per link, within 10 s, at messages that belong to requests. New connections
-    succeed in between, so a pool that leaks one connection per error runs empty."""
+    succeed in between, so a pool that leaks one connection per error is exhausted."""
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
@@ -534,7 +534,7 @@ class HalfOpen(LinkFault):
 
 
 class Status(LinkFault):
-    """Responds to HTTP requests or mails with an error, and closes their connection. The service does not get them."""
+    """Responds to HTTP requests or emails with an error, and closes their connection. The service does not get them."""
 
     can_hit_one_message = True
     needs_connections = True
@@ -542,8 +542,8 @@ class Status(LinkFault):
 
     kind: Literal["status"] = "status"
     status: int = Field(503, ge=400, le=599)
-    """The HTTP status to respond with. For a mail, 408, 429 and 5xx become the SMTP code 451, and other statuses become
-    554. An SMTP code such as 550 is used as it is."""
+    """The HTTP status to respond with. For an email, 408, 429 and 5xx become the SMTP code 451, and other statuses
+    become 554. An SMTP code such as 550 is used as it is."""
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
@@ -557,11 +557,11 @@ class Status(LinkFault):
     def clause(self, hit: Hit, names: Names) -> str:
         label = hit.label or self.message_type or ""
         # Without a label, only the traffic shows whether the link carries requests or mails.
-        for_mail = "" if label else f" (mails with {smtp_code(self.status)})"
-        return f"calls{self.link_phrase(hit, names)} are answered with status {self._code_for(label)}{for_mail}"
+        for_mail = "" if label else f" (emails with {smtp_code(self.status)})"
+        return f"calls{self.link_phrase(hit, names)} fail with status {self._code_for(label)}{for_mail}"
 
     def remark(self, hit: Hit, label: str) -> str:
-        return f"refused with {self._code_for(label)}"
+        return f"rejected with {self._code_for(label)}"
 
     def _code_for(self, label: str) -> int:
         return smtp_code(self.status) if label == SMTP_MESSAGE else self.status
@@ -580,7 +580,7 @@ class Bandwidth(LinkFault):
         effect.bandwidth = float(self.bytes_per_second)
 
     def effect_phrase(self) -> str:
-        return f"limited to {self.bytes_per_second} bytes per second and link"
+        return f"limited to {self.bytes_per_second} bytes per second per link"
 
 
 def _name_in_match(name: str | None, names: Names) -> str:

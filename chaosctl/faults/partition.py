@@ -93,7 +93,7 @@ class Partition(Fault):
     groups: list[list[EntryField]] | None = Field(None, min_length=1)
     """The sides of the partition, each as a list of nodes. `rest` stands for the nodes that no other group has."""
     shape: Literal["one-way", "link", "isolate", "bridge", "ring", "star", "chain"] | None = None
-    """A ready-made layout, in place of `groups`."""
+    """A predefined topology, in place of `groups`."""
     source: TargetField | None = Field(None, alias="from")
     """With `one-way`: the senders whose messages are lost. With `link`: one end of the link."""
     dest: TargetField | None = Field(None, alias="to")
@@ -118,7 +118,7 @@ class Partition(Fault):
         yield from super().contradictions()
         if self.groups is not None and self.shape is not None:
             yield Contradiction(
-                "groups", "does not go with `shape`, whose nodes are in `target`, or in `from` and `to`."
+                "groups", "cannot be combined with `shape`, whose nodes are in `target`, or in `from` and `to`."
             )
         if self.groups is None and self.shape is None:
             yield Contradiction("", 'a partition needs either `groups` or a `shape`, such as "isolate".')

@@ -235,7 +235,7 @@ class LocalTransaction:
 
     def _require_active(self) -> None:
         if self.is_over:
-            raise RuntimeError("this transaction is prepared or over: begin another")
+            raise RuntimeError("this transaction is already prepared or finished: begin a new one")
 
 
 class EmbeddedTransaction(LocalTransaction):

@@ -184,7 +184,7 @@ class RoleStore:
 
     def _full_key(self, key: str) -> str:
         if key.startswith(DATABASE_PREFIX):
-            raise ValueError(f'the key "{key}" is the database\'s: a role\'s own keys do not begin with "db/"')
+            raise ValueError(f'the key "{key}" is reserved for the database: other keys must not begin with "db/"')
         return self._prefix + key
 
 

@@ -91,12 +91,12 @@ def encode_variables(roles: Iterable[Role]) -> EncodedVariables:
             if isinstance(value, Shape):
                 continue
             if not isinstance(name, str) or name in encoded:
-                raise TypeError(f"{place_of(method)}: {name!r} must be a string that no other role of the node shows")
+                raise TypeError(f"{place_of(method)}: {name!r} must be a string that no other role of the node exposes")
             try:
                 encoded[name] = encode(value)
             except (TypeError, ValueError, RecursionError) as error:
                 why = "write str(key) in its dicts" if "str keys" in str(error) else error
-                raise TypeError(f'{place_of(method)}: the variable "{name}" is no JSON: {why}') from None
+                raise TypeError(f'{place_of(method)}: the variable "{name}" is not JSON-serializable: {why}') from None
     return encoded
 
 

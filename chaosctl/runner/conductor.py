@@ -93,7 +93,7 @@ class Conductor:
         self._end_faults()
         await self.clock.wait_while(self.commands.are_ending)
         if self.deployment.administrator:
-            self.journal.activity.wait_for("the last action to end")
+            self.journal.activity.wait_for("the last action to finish")
             await self.clock.wait_while(self.schedule.is_busy)
 
     async def run_grace_period(self) -> None:
@@ -117,7 +117,7 @@ class Conductor:
         self.grace_end_ns = self.clock.now_ns()
         self.clients.end_load()
         await self._wait_for_restarts()
-        self.journal.activity.wait_for("the last operations to end")
+        self.journal.activity.wait_for("in-flight operations")
         await self.clock.wait_while(lambda: not self.clients.is_idle)
 
     async def wait_for_reads(self) -> None:
@@ -145,7 +145,7 @@ class Conductor:
         checks = end_state_checks([*expect.checks, *expect.violates]) if info.has_real_programs else {}
         deadline_ns = self.clock.now_ns() + info.timing.recovery_timeout_ns
         overdue: list[str] = []
-        self.journal.activity.begin("end state")
+        self.journal.activity.begin("final state")
         self.journal.activity.wait_for(lambda: f"{', '.join(overdue)} to pass", info.timing.recovery_timeout_ns)
         while checks and not (recovery.has_timed_out or self.members.has_lost_node):
             recording = self.journal.recorder.recording(replace(info, end_ns=self.grace_end_ns))
@@ -167,7 +167,7 @@ class Conductor:
 
     async def wait_for_writes(self) -> None:
         """Wait until operations other than reads succeed again too, and report the nodes that never came back."""
-        self.journal.activity.begin("last writes")
+        self.journal.activity.begin("final writes")
         await self.deployment.wait_for_writes()
         self.members.report_still_starting()
 

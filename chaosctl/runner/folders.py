@@ -42,7 +42,7 @@ def expand_folders(names: Sequence[str], notify: Callable[[str], object]) -> lis
             raise cannot_read(Path(error.filename or name), error) from error
         if not files:
             raise BadInput.in_file(
-                name, "this folder has no experiment. Name a file, or write one with `chaosctl new`."
+                name, "this directory has no experiment. Name a file, or write one with `chaosctl new`."
             )
         return files
 

@@ -82,7 +82,7 @@ def _result_of(future: Future[SavedRun]) -> SavedRun:
     try:
         return future.result()
     except BrokenExecutor as error:
-        raise RunError("a process that simulates was killed. Run fewer experiments at once, to save memory.") from error
+        raise RunError("a simulation worker was killed. Run fewer experiments at once, to save memory.") from error
 
 
 def _start_worker(plans: Sequence[Plan], stop: Event) -> None:

@@ -153,7 +153,7 @@ class Recovery:
             return f"{abbreviate(starting)} to start"
         routes = self.health.unproven_routes()
         nodes, kinds = sorted({route.node for route in routes}), sorted({route.kind for route in routes})
-        return f"{abbreviate(nodes)} to serve {abbreviate(kinds)}" if routes else "the system to serve"
+        return f"{abbreviate(nodes)} to serve {abbreviate(kinds)}" if routes else "the system to become available"
 
     async def restart_programs(self) -> bool:
         """Kill `programs`, and wait until they listen again. This is no fault. Return whether there were any."""

@@ -71,7 +71,7 @@ def run_slow_enough(
 
         # Real processes never run the same way twice, so a repetition without a finding may simply have missed the bug.
         if _has_finding(run) and not _has_finding(repetition) and not repetition.interrupted:
-            notify("The repetition found nothing, but it cannot clear what a check found before.")
+            notify("The rerun found nothing, but that does not refute the earlier violation.")
             break
         run = repetition
     return run
@@ -126,7 +126,7 @@ def _is_crowded(plan: Plan) -> bool:
 def _why_slow_from_start(plan: Plan) -> str:
     node_count = len(plan.subject.nodes)
     if _is_crowded(plan):
-        return f"This run's own {node_count} nodes need more CPU than there is"
+        return f"This run's own {node_count} nodes need more CPU than is available"
     if node_count > MANY_NODES:
         return f"{node_count} nodes share this machine"
     if plan.experiment.workload.script:

@@ -27,7 +27,7 @@ COMPARABLE_KEYS = ("system", "expect")
 LOAD_KEYS = (("workload", "kind"), ("workload", "rate"))
 """The keys that change the conditions even if only their default has changed, because clients send other operations."""
 
-OTHER_CONDITIONS = "The baseline was measured under other conditions."
+OTHER_CONDITIONS = "The baseline was measured under different conditions."
 
 
 def edits_between(before: Plan, now: Plan) -> Iterator[BaselineEdit]:

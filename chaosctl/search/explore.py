@@ -102,7 +102,7 @@ def _single_fault_jobs(runner: SweepRunner, seconds: float | None) -> list[SeedJ
     without_faults = SeedJob(dump(state.experiment), state.experiment.seed or 0, schedule=())
     runner.run_schedules([without_faults], seconds and seconds / 2)
     if not state.with_verdict("pass"):
-        state.notes.append("Not tried: single faults, because they need a run without faults that has passed.")
+        state.notes.append("Not tried: single faults, because they need a passing fault-free run.")
         return []
 
     plan = plan_of(without_faults)

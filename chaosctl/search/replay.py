@@ -77,10 +77,10 @@ def replay(folder: Path) -> Replay:
     run = read_run(folder)
     metadata = run.metadata
     if metadata.get("runtime") != "simulation":
-        raise BadInput(f"{folder}: ran on {metadata.get('runtime')}. Only simulations can be repeated.")
+        raise BadInput(f"{folder}: ran on {metadata.get('runtime')}. Only simulations can be replayed.")
     experiment = recorded_experiment(run)
     if subject_of(experiment).default_runtime != "simulation":
-        raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
+        raise BadInput(f"{folder}: tested a program. Only simulations can be replayed.")
 
     if run.recording.is_interrupted:
         raise BadInput(f"{folder}: was interrupted, so a whole run would differ from it. Run the experiment again.")
@@ -90,7 +90,7 @@ def replay(folder: Path) -> Replay:
         new_process = Pool(partial(_repeat, folder), workers=1, environment={"PYTHONHASHSEED": "random"})
         [(_, second)] = new_process.run([Path(results, "second")])
         if isinstance(second, JobFailure):
-            raise RunError(f"{folder}: could not be repeated in a new process: {second.reason}")
+            raise RunError(f"{folder}: could not be replayed in a new process: {second.reason}")
         third = _repeat(folder, Path(results, "third"))
 
         # The recorded run has no draws, so these are compared among the repetitions, and all else with the recording.
@@ -159,7 +159,7 @@ def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence |
 
 
 def _line_text(line: bytes) -> str:
-    return line.decode("utf-8", "backslashreplace").rstrip("\n") if line else "nothing more"
+    return line.decode("utf-8", "backslashreplace").rstrip("\n") if line else "end of file"
 
 
 def _time_of(text: str) -> float:
@@ -182,5 +182,5 @@ def _possible_causes(recorded: dict[str, Any], replayed: dict[str, Any]) -> list
     if not recorded.get("complete"):
         reasons.append("the recorded run did not finish")
     if not reasons:
-        reasons.append("code and versions are the same, so more than the seed decides, such as the order of a set")
+        reasons.append("code and versions are the same, so something is nondeterministic, such as the order of a set")
     return reasons

@@ -233,7 +233,7 @@ _FILE_ADVICE = {
     errno.EDQUOT: "Free some disk space, or write to another disk",
     errno.EFBIG: "Raise the limit with `ulimit -f`",
     errno.EIO: "Check the disk",
-    errno.ENOENT: "Something removed it, or the folder that it was in",
+    errno.ENOENT: "Something removed it, or the directory that it was in",
 }
 
 
@@ -243,10 +243,10 @@ def _describe_machine_problem(error: BaseException, verb: Literal["used", "writt
     if error_number in _EXHAUSTION_MESSAGES:
         return _EXHAUSTION_MESSAGES[error_number].format(files=_soft_limit("RLIMIT_NOFILE") or "no more")
     if isinstance(error, ModuleNotFoundError) and not str(error.name).startswith("chaosctl"):
-        return f"The Python package {error.name} is missing. Install chaosctl again, with all that it needs."
+        return f"The Python package {error.name} is missing. Reinstall chaosctl with its dependencies."
     if isinstance(error, UnicodeEncodeError):  # Python keeps invalid bytes in file names as surrogates.
         name = error.object[:MAX_QUOTED_NAME_CHARS]
-        return f"This is not UTF-8: {name!r}. Choose another name for the file or folder."
+        return f"This is not UTF-8: {name!r}. Choose another name for the file or directory."
     if isinstance(error, RecursionError):
         return f"Something is nested too deeply to be read: {summarize(error)}."
 
@@ -254,7 +254,7 @@ def _describe_machine_problem(error: BaseException, verb: Literal["used", "writt
     is_about_file = error_number in _FILE_ADVICE or (error_number and file)
     if not is_about_file:
         return ""
-    advice = _FILE_ADVICE.get(error_number, "Choose another folder")
+    advice = _FILE_ADVICE.get(error_number, "Choose another directory")
     if error_number in (errno.EACCES, errno.EPERM) and verb == "used":
         # The file may be a program that we could not start, and then another folder would not help.
         advice = "Check its permissions"

@@ -196,13 +196,13 @@ def _send_signal(pid: int, signal_number: int) -> None:
 def finish_command(process: "subprocess.Popen[bytes]", timeout_s: float) -> str:
     """Wait for a command that leads its process group, and kill what it leaves behind.
 
-    Return how it has failed, such as "ended with status 3", or "" if it has succeeded.
+    Return how it has failed, such as "exited with status 3", or "" if it has succeeded.
     """
     try:
         status = process.wait(timeout_s)
-        problem = f"ended with status {status}" if status else ""
+        problem = f"exited with status {status}" if status else ""
     except subprocess.TimeoutExpired:
-        problem = f"did not end within {timeout_s:g} s"
+        problem = f"did not exit within {timeout_s:g} s"
     signal_group(process.pid, signal.SIGKILL)
     process.wait()
     return problem

@@ -39,14 +39,14 @@ class UpdateOk(Message):
 
 
 class Replica(Role):
-    """One node of the chain. Clients may ask any node."""
+    """One node of the chain. Clients may send requests to any node."""
 
     async def on_read(self, read: Read) -> None:
         # BUG: this node may have a write that the next ones lack. To fix it, read at the tail: self.nodes[-1].
         source = self.node_id
         if self.node_id == source:
             value = self.store.get(f"value/{read.key}", int)
-            await self.store.sync()  # Show no value that a crash could still lose.
+            await self.store.sync()  # Never return a value that a crash could still lose.
         else:
             answer = await self.rpc(source, Read(key=read.key), TIMEOUT_S, ReadOk)
             value = answer.value

@@ -2,7 +2,7 @@
 """Three or more nodes elect a leader as in Raft, for example to run a job on only one of them.
 
 A node that hears of no leader for a while begins a new term, and asks for votes. It leads if a majority agrees.
-GET /leader answers 200 at the leader, and 503 elsewhere.
+GET /leader returns 200 at the leader, and 503 elsewhere.
 """
 
 import argparse
@@ -35,7 +35,7 @@ class Node:
         self.election_at = time.monotonic() + TIMEOUT_S * random.uniform(1, 1.5)
 
     def save(self, term, voted_for):
-        """Sync before anyone hears of it: a node that forgets its vote could elect two leaders in one term."""
+        """Fsync before sending anything: a node that forgets its vote could elect two leaders in one term."""
         self.term, self.voted_for = term, voted_for
         with open(f"{self.file}.new", "w") as file:
             json.dump([term, voted_for], file)
@@ -69,7 +69,7 @@ class Node:
             self.postpone_election()
 
     def answer(self, request):
-        """Answer a candidate's request for a vote, or a leader's heartbeat."""
+        """Respond to a candidate's request for a vote, or a leader's heartbeat."""
         self.see_term(request["term"])
         if request["term"] == self.term and self.voted_for is None:
             self.save(self.term, request["from"])
@@ -94,7 +94,7 @@ class Node:
 
 
 def post(address, body):
-    """Return the answer of another node, or None if there is none in time."""
+    """Return the response of another node, or None after a timeout."""
     connection = HTTPConnection(address, timeout=TIMEOUT_S / 2)
     try:
         connection.request("POST", "/", json.dumps(body))
@@ -137,7 +137,7 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("--listen", required=True, help="HOST:PORT of this node")
 parser.add_argument("--peers", required=True, help="the addresses of the other nodes, separated by commas")
 parser.add_argument("--data", required=True, help="a folder that survives crashes")
-parser.add_argument("--check-quorum", action="store_true", help="step down without the answers of a majority")
+parser.add_argument("--check-quorum", action="store_true", help="step down without responses from a majority")
 node = Node(parser.parse_args())
 for peer in node.peers:
     threading.Thread(target=node.talk_to, args=[peer], daemon=True).start()

@@ -2,8 +2,8 @@
 """A small replicated key-value store with an ordinary bug: GET and PUT /kv/KEY on any node.
 
 A write asks all nodes for their version of the key, and then stores a newer version on all nodes. A read returns the
-newest version. A node that does not answer counts as stopped. This is the bug: the node may only be disconnected, and
-serve other clients. With --majority, each step needs answers from more than half of the nodes, as in "Sharing memory
+newest version. A node that does not respond counts as crashed. This is the bug: the node may only be partitioned, and
+serve other clients. With --majority, each step needs responses from more than half of the nodes, as in "Sharing memory
 robustly in message-passing systems" (Attiya, Bar-Noy, Dolev 1995).
 """
 
@@ -20,8 +20,8 @@ from pathlib import Path
 from socketserver import TCPServer
 
 TIMEOUT = 0.5  # Seconds that a node waits for another one.
-PAUSE = 1.0  # Seconds that it does not ask a node again that did not answer.
-NOTHING = [[0, ""], None]  # The version and the value of a key that nobody has written.
+PAUSE = 1.0  # Seconds for which it skips a node that did not respond.
+NOTHING = [[0, ""], None]  # The version and the value of a key that was never written.
 
 
 class Copy:
@@ -32,7 +32,7 @@ class Copy:
         self.keys = {}
         self.log = file.open("a", buffering=1)
         *lines, torn = file.read_bytes().split(b"\n")
-        if torn:  # A power cut has left half a line, which was never acknowledged.
+        if torn:  # A power cut has left a torn line, which was never acknowledged.
             self.log.truncate(file.stat().st_size - len(torn))
         for line in lines:
             key, *self.keys[key] = json.loads(line)
@@ -58,7 +58,7 @@ class Peer:
         self.silent_until = 0.0
 
     def ask(self, method, path, body=None):
-        """Return the answer, or None if there was none in time."""
+        """Return the response, or None after a timeout."""
         if time.monotonic() < self.silent_until:
             return None
         local = self.local
@@ -74,7 +74,7 @@ class Peer:
 
 
 class Store:
-    """All copies together. `needed` is how many nodes must answer."""
+    """All replicas together. `needed` is how many nodes must respond."""
 
     def __init__(self, copy, peers, needed):
         self.copy, self.peers, self.needed = copy, peers, needed

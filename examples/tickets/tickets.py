@@ -3,7 +3,7 @@
 Usage: tickets.py PORT [--lock]
 
     POST /shows/NAME?seats=2          creates a show
-    POST /shows/NAME/tickets/BUYER    sells a seat, or answers 409 if none is left
+    POST /shows/NAME/tickets/BUYER    sells a seat, or returns 409 if none is left
 
 The bug: it reads the number of free seats without a lock, so two buyers can get the last one. --lock is the fix.
 """

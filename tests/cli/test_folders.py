@@ -42,7 +42,7 @@ def test_a_damaged_experiment_is_an_error(text):
 def test_a_folder_without_experiments_is_an_error_also_in_junit():
     write({"good.toml": PASSING_EXPERIMENT, "chaos/pyproject.toml": "[project]"})
     for command in ("sweep", "run"):
-        assert "chaos: this folder has no experiment" in str(chaosctl(f"{command} good.toml chaos").exception)
+        assert "chaos: this directory has no experiment" in str(chaosctl(f"{command} good.toml chaos").exception)
     assert is_red(chaosctl("report --junit junit.xml").stdout.strip())
     result = chaosctl("validate --json chaos good.toml")
     assert (result.exit_code, [json.loads(line)["valid"] for line in result.stdout.splitlines()]) == (2, [False, True])

@@ -56,7 +56,7 @@ def test_existing_file_is_not_overwritten(run_new, tmp_path):
     [
         ("x", "raft-electio", 'Did you mean "raft-election"'),
         ("a b", "raft-election", "letters, digits and hyphens"),
-        ("no/such/folder/x", "raft-election", "no such folder: no/such/folder"),
+        ("no/such/folder/x", "raft-election", "no such directory: no/such/folder"),
     ],
 )
 def test_invalid_name_is_rejected(name, pattern, hint, run_new):

@@ -240,4 +240,4 @@ def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
     env = os.environ | {"PYTHONPATH": str(tmp_path)}
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stdout) == (ExitCode.RUN_ERROR, "")
-    assert re.match(r"n\d ended: Too many processes for this user\. Stop some", result.stderr)
+    assert re.match(r"n\d exited: Too many processes for this user\. Stop some", result.stderr)

@@ -55,7 +55,7 @@ def test_pass_says_how_far_it_holds():
     for report in (text, Path("results/tcc/verify/verify.html").read_text()):
         for words in ("No violation within these bounds", "1. transfer", "atomic-commit", "held fixed"):
             assert words in report
-        assert re.search("needs a run that has come to rest: .*progress", report)
+        assert re.search("needs a quiescent final state: .*progress", report)
     assert "tcc/verify/verify.html" in Path("results/index.html").read_text()
     assert schema_errors("verify", json.loads(Path("results/tcc/verify/verify.json").read_text())) == []
 
@@ -84,7 +84,7 @@ def test_counterexample_is_a_run_without_metrics():
         assert "Every step is shown" in report
         assert not re.search("(?i)availability|timeline|seed|no fault starts", report)
     for name in (run, run / "experiment.toml"):
-        with pytest.raises(BadInput, match="as short as it can"):
+        with pytest.raises(BadInput, match="already minimized this run"):
             stdout_of(f"shrink {name}")
 
     (run / "steps.json").write_text("[1]")

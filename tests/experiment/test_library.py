@@ -63,5 +63,5 @@ def test_misspelt_path_suggests_a_sibling(tmp_path):
 
 
 def test_folder_suggests_a_file_in_it(built_in):
-    with pytest.raises(BadInput, match=r"this is a folder.*dueling\.toml"):
+    with pytest.raises(BadInput, match=r"this is a directory.*dueling\.toml"):
         library.find_experiment(str(built_in / "paxos"))

@@ -37,7 +37,7 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
         ("clock", {"target": "n1", "drift": -1.0}, "above -1"),
         ("stall", {"when": {"event": "voted"}, "duration": "1s"}, "point"),
         ("partition", {}, "either `groups` or a `shape`"),
-        ("partition", {"groups": [["n1"]], "shape": "ring"}, "does not go with `shape`"),
+        ("partition", {"groups": [["n1"]], "shape": "ring"}, "cannot be combined with `shape`"),
         ("partition", {"shape": "one-way"}, "`from`, `to`"),
         ("partition", {"shape": "ring", "from": "n1"}, "`from`, `to`"),
         ("partition", {"groups": [["n1"]], "target": "n1"}, "no `target`"),

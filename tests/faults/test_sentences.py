@@ -45,9 +45,9 @@ def clause(kind: str, keys: str) -> str:
         ("delay", 'duration = "1s"', "messages are held back"),
         ("reset", "probability = 1.0", "connections are reset"),
         ("reset", "probability = 0.5", "connections are reset at random"),
-        ("status", "status = 429", "calls are answered with status 429 (mails with 451)"),
-        ("status", 'message = "POST /pay"', "calls are answered with status 503"),
-        ("status", 'message = "SMTP message"', "calls are answered with status 451"),
+        ("status", "status = 429", "calls fail with status 429 (emails with 451)"),
+        ("status", 'message = "POST /pay"', "calls fail with status 503"),
+        ("status", 'message = "SMTP message"', "calls fail with status 451"),
     ],
 )
 def test_sentence_says_what_happens(kind, keys, sentence):

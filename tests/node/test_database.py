@@ -264,7 +264,7 @@ async def test_prepared_transaction_takes_no_further_writes(node):
             await tx.prepare()
             await tx.put("a", 1)
 
-    with pytest.raises(RuntimeError, match="begin another"):
+    with pytest.raises(RuntimeError, match="begin a new one"):
         await write_after_prepare()
     assert node.probe.database.prepared() == ["g1"]
 

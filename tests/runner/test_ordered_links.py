@@ -208,5 +208,5 @@ def test_service_takes_jitter_but_not_the_key_because_tcp_keeps_its_order():
     regions = 'network={ regions = { us = ["n1"], eu = ["n2", "n3"] }, round_trips.us.eu = "80ms", jitter = "5ms" }'
 
     assert plan_of(text, overrides=[regions]).experiment.network.jitter == 0.005
-    with pytest.raises(BadInput, match="always keep their order"):
+    with pytest.raises(BadInput, match="always deliver in order"):
         plan_of(text, overrides=[ORDERED])

@@ -26,10 +26,10 @@ pytestmark = pytest.mark.thorough  # Each starts a process.
     ("leak", "words"),
     [
         ("", "byte for byte"),
-        ("set", "differs first in events.jsonl.gz, line"),
+        ("set", "first differs in events.jsonl.gz, line"),
         ("draws", "differs between replays: "),
-        ("address", "differs first in events.jsonl.gz, line"),
-        ("runs", "differs first in events.jsonl.gz, line"),
+        ("address", "first differs in events.jsonl.gz, line"),
+        ("runs", "first differs in events.jsonl.gz, line"),
     ],
 )
 def test_planted_leak_is_located(leak, words):

@@ -53,7 +53,7 @@ def test_a_truncated_recording_diverges_at_its_end(run_folder):
     lines = read_log(run_folder / EVENTS_FILE).splitlines(keepends=True)
     write_log(run_folder / EVENTS_FILE, b"".join(lines[:-1]))
     divergence = replay(run_folder).divergence
-    assert (divergence.line, divergence.recorded) == (len(lines), "nothing more")
+    assert (divergence.line, divergence.recorded) == (len(lines), "end of file")
 
 
 @pytest.mark.thorough
@@ -68,7 +68,7 @@ def test_version_change_is_reported(run_folder):
 @pytest.mark.thorough
 def test_same_code_suggests_nondeterminism(run_folder):
     change_line(run_folder / MESSAGES_FILE, 7, "id", "99")
-    assert "more than the seed decides" in replay(run_folder).reasons[0]
+    assert "something is nondeterministic" in replay(run_folder).reasons[0]
 
 
 def test_a_run_on_processes_is_refused(run_folder):

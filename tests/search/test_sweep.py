@@ -146,18 +146,18 @@ def test_time_limit_ends_the_sweep(passing_experiment, tmp_path):
 
 
 def test_worker_crash_outranks_a_failure(passing_experiment, tmp_path):
-    results = {1: failed(1, "agreement"), 2: JobFailure("its worker was ended by SIGSEGV")}
+    results = {1: failed(1, "agreement"), 2: JobFailure("its worker was killed by SIGSEGV")}
     state = run_sweep(
         passing_experiment, SweepOptions(count=4), InlinePool(lambda seed: results.get(seed) or passed(seed)), tmp_path
     )
-    assert state.worker_crashes == {2: "its worker was ended by SIGSEGV"}
+    assert state.worker_crashes == {2: "its worker was killed by SIGSEGV"}
     assert state.exit_code is ExitCode.RUN_ERROR
     assert sorted(result.seed for result in state.results) == [0, 1, 3]
 
 
 def test_repeated_worker_crashes_abort(passing_experiment, tmp_path):
-    workers = InlinePool(lambda _seed: JobFailure("its worker ended with status 1"))
-    with pytest.raises(RunError, match="3 seeds ended their worker process, such as seed 2: its worker ended"):
+    workers = InlinePool(lambda _seed: JobFailure("its worker exited with status 1"))
+    with pytest.raises(RunError, match="3 seeds crashed their worker process, such as seed 2: its worker exited"):
         run_sweep(passing_experiment, SweepOptions(count=1000), workers, tmp_path)
 
 

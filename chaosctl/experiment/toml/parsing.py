@@ -43,7 +43,7 @@ _COMMON_ERRORS = (
     (r"=\s*True\b", "Write true."),
     (r"=\s*False\b", "Write false."),
     (r"=\s*(None|null|nil)\b", "TOML has no {0}. Remove the key."),
-    (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write text in quotes: "{0}".'),
+    (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write a string in quotes: "{0}".'),
 )
 """Regular expressions for invalid lines, each with its advice. `{0}` is the text that the group matched."""
 
@@ -65,7 +65,7 @@ def read_file(path: Path) -> bytes:
         if stat.S_ISDIR(path.stat().st_mode):
             files = sorted(entry.name for entry in path.glob("*.toml"))
             example = f", such as {files[0]}" if files else ""
-            raise BadInput.in_file(path, f"this is a folder. Name a file in it{example}.")
+            raise BadInput.in_file(path, f"this is a directory. Name a file in it{example}.")
         with path.open("rb") as file:
             return file.read(MAX_FILE_BYTES + 1)
     except FileNotFoundError:

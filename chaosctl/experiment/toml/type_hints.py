@@ -1,6 +1,6 @@
 """Inspects the type annotations of keys and options, and describes them in the terms of a TOML file.
 
-The messages of pydantic and msgspec speak of Python types. Ours say `must be a whole number from 1, not "x"`.
+The messages of pydantic and msgspec speak of Python types. Ours say `must be an integer from 1, not "x"`.
 
 An *annotation* is a type as a runtime value, such as `list[int] | None`. Python has no static type for these, hence
 `Any`. *Constraints* are the metadata of a field, such as `Ge(1)`.
@@ -13,9 +13,9 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from chaosctl.experiment.suggestions import nearest_name, suggestion
 from chaosctl.experiment.values import parse_duration, parse_range, short_toml_text
 
-_SINGULAR = {int: "a whole number", float: "a number", str: "text in quotes", bool: "true or false", dict: "a table"}
+_SINGULAR = {int: "an integer", float: "a number", str: "a quoted string", bool: "true or false", dict: "a table"}
 
-_PLURAL = {int: "whole numbers", float: "numbers", str: "texts in quotes", bool: "true or false", dict: "tables"}
+_PLURAL = {int: "integers", float: "numbers", str: "quoted strings", bool: "true or false", dict: "tables"}
 
 
 def union_members(annotation: Any) -> list[Any]:

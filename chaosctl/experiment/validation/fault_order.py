@@ -99,7 +99,7 @@ def _after_key_error(scope: Scope, index: int) -> str | None:
     predecessor = next((fault for fault in faults if fault.name == after), None)
     if predecessor is None:
         if scope.pattern and after in message_types(tuple(scope.pattern.roles.values())):
-            return f'"{after}" is a message, and no fault. Write when = {{ message = "{after}" }}.'
+            return f'"{after}" is a message, not a fault. Write when = {{ message = "{after}" }}.'
         own_name = faults[index].name
         other_names = [fault.name for fault in faults if fault.name is not None and fault.name != own_name]
         no_names = f'unknown fault "{after}". `after` needs the `name` of another fault, and no other fault has one.'

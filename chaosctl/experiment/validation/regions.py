@@ -40,7 +40,9 @@ def check_regions(scope: Scope) -> None:
         problem = "works only with a generated load. Here, each request is sent from beside the node that gets it."
         scope.diagnostics.add(("workload", "regions"), problem, at_key=True)
     elif workload.regions and scope.experiment.is_closed_loop and (workload.clients or 0) % len(workload.regions):
-        problem = f"must be a multiple of {len(workload.regions)}, so that each of workload.regions has equally many."
+        problem = (
+            f"must be a multiple of {len(workload.regions)}, so that each of workload.regions has the same number."
+        )
         scope.diagnostics.add(("workload", "clients"), problem)
 
 
@@ -91,7 +93,7 @@ def _check_round_trips(scope: Scope) -> None:
             if region == other:
                 diagnostics.add(path, "is within one region. Set network.latency to half of it instead.", at_key=True)
             elif pair in given_pairs:
-                problem = f"repeats {other}.{region}. A round trip holds in both directions, so remove one of the two."
+                problem = f"repeats {other}.{region}. Round-trip times are symmetric, so remove one of the two."
                 diagnostics.add(path, problem, at_key=True)
             given_pairs.add(pair)
 

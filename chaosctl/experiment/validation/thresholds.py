@@ -165,7 +165,7 @@ def _region_error(scope: Scope, threshold: Threshold, dimensions: Collection[str
     if "region" not in dimensions:
         return f"{threshold.metric} has no values per region. Remove this key."
     if threshold.side is not None:
-        return "does not go with `side`. Remove one of the two keys."
+        return "cannot be combined with `side`. Remove one of the two keys."
     if client_regions and region in (scope.regions or ()) and region not in client_regions:
         return f"{region} has no clients, because it is not in workload.regions."
     return None
@@ -177,7 +177,7 @@ def _fault_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]
     if "fault" not in dimensions:
         return f"{threshold.metric} has no values per fault. Remove this key."
     if threshold.phase != "all" or threshold.side or threshold.region or threshold.f:
-        return "does not go with `phase`, `side`, `region` or `f`. Remove those keys, or this one."
+        return "cannot be combined with `phase`, `side`, `region` or `f`. Remove those keys, or this one."
     names = fault_names(scope.experiment.faults)
     return None if threshold.fault in names else unknown_name_text("fault", threshold.fault, names)
 
@@ -232,7 +232,7 @@ def _in_unit(bound: object, metric: str, unit: str) -> object:
     """Convert one bound, or raise ValueError. Values of other types are left for the model to reject."""
     if isinstance(bound, BareNumber):
         if bound and unit in UNITS_PER_SECOND:
-            raise ValueError(f"{metric} is a time, so it needs a unit, as in {bound:g}ms or {bound:g}s.")
+            raise ValueError(f"{metric} is a duration, so it needs a unit, as in {bound:g}ms or {bound:g}s.")
         bound = float(bound)
     if unit == "share":
         return _as_share(bound, metric)
@@ -252,5 +252,5 @@ def _as_share(bound: object, metric: str) -> object:
     share = parse_share(bound)
     is_out_of_range = isinstance(share, int | float) and not 0 <= share <= 1
     if isinstance(share, str) or is_out_of_range:
-        raise ValueError(f'{metric} is a share. Write a number from 0 to 1 or "95%", not {short_toml_text(bound)}.')
+        raise ValueError(f'{metric} is a ratio. Write a number from 0 to 1 or "95%", not {short_toml_text(bound)}.')
     return share

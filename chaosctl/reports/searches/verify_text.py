@@ -1,7 +1,7 @@
 """The result of `chaosctl verify` as text: the steps of a violation, or else how far the search has looked.
 
     ✓ PASS  commit  (as expected)
-      No violation within these bounds. But they allow no two writes that conflict.
+      No violation within these bounds. But they allow no conflicting writes.
       Tested: two-phase-commit, 5,120 states, 2.1 s
 
       operations  timers  crashes  duplicates  slow syncs  states

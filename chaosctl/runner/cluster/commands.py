@@ -60,7 +60,7 @@ class Commands:
                 failures = process.stdout.read().decode(errors="replace")
             except subprocess.TimeoutExpired:
                 process.kill()
-                failures = "a command of a fault does not end"
+                failures = "a fault's command does not exit"
             process.stdout.close()
             for why in failures.splitlines():
                 self._journal.event(CommandFailed, why=why)

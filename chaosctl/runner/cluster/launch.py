@@ -29,7 +29,7 @@ class NodeProgram(msgspec.Struct, frozen=True):
     pattern: str = ""
     queues_early_messages: bool = True
     """Whether it gets the messages that arrive while it starts. Stdin keeps them, and a closed port does not."""
-    start_goal: str = "answering init"
+    start_goal: str = "responding to init"
     """Completes the error "ended before ..."."""
     explains_its_exit: bool = False
     """Whether its last line on stderr has one of chaosctl's prefixes. Any other program could print one by chance."""

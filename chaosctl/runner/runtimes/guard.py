@@ -4,7 +4,7 @@ One `time.time()` in a pattern would make a failure impossible to replay. So the
 functions, files, sockets and threads are patched during a simulation. They raise if a node's task or one of the
 `DETERMINISTIC_PACKAGES` calls them, and work normally for other callers:
 
-    chain.py:45: time.time gives another result in each run. Use self.now()
+    chain.py:45: time.time is not deterministic. Use self.now()
 
 Patching cannot catch an earlier `from time import time`, `datetime.now()`, `pathlib`, `secrets`, a new
 `random.Random()` or the order of a set. `replay` finds those that make two runs differ.
@@ -131,7 +131,7 @@ def _make_guarded(owner: Any, name: str, instead: str) -> Callable[..., Any]:
         caller_module = str(caller.f_globals.get("__name__", ""))
         if _is_user_frame(caller) or _must_be_deterministic(caller_module):
             place = f"{caller.f_code.co_filename}:{caller.f_lineno}"
-            raise NotInSimulationError(f"{place}: {title} gives another result in each run. Use {instead}")
+            raise NotInSimulationError(f"{place}: {title} is not deterministic. Use {instead}")
         return original(*args, **kwargs)
 
     return guarded

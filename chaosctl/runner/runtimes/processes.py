@@ -143,7 +143,7 @@ class Processes:
                 shutil.rmtree(directory, ignore_errors=True)
             directory.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise RunError(f"cannot create the data folder of {launch.node}: {error}") from error
+            raise RunError(f"cannot create the data directory of {launch.node}: {error}") from error
         command = None if launch.command is None else _resolve_command(launch.command)
 
         self._running[launch.node] = _Process(launch, requested_ns=self.now_ns())
@@ -438,7 +438,7 @@ class _SupervisorChannel:
         except ConnectionResetError:
             data = b""
         if not data:
-            raise RunError("the process that starts the nodes ended unexpectedly. See stderr for its error.")
+            raise RunError("the process that starts the nodes exited unexpectedly. See stderr for its error.")
         if flags & socket.MSG_CTRUNC:  # The kernel dropped descriptors that exceed our limit of open files.
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         for descriptor in descriptors:

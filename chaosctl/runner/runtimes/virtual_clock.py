@@ -110,7 +110,7 @@ class VirtualClock:
                 event.action()
             else:
                 self.end_by_limit(
-                    "deadlock", f"deadlock at {self._time_text()}: every task waits, but no event is left"
+                    "deadlock", f"deadlock at {self._time_text()}: every task is blocked, and no event is pending"
                 )
         raise self.limit
 
@@ -119,7 +119,7 @@ class VirtualClock:
 
         `cause` names the limit (see `RunError`), and `reason` tells the user how the run has reached it.
         """
-        self.limit = self.limit or SimulationLimitError(f"chaosctl ended the simulation: {reason}", cause=cause)
+        self.limit = self.limit or SimulationLimitError(f"chaosctl aborted the simulation: {reason}", cause=cause)
 
     def _advance_to(self, time_ns: int) -> None:
         if self._is_interrupted():
@@ -132,12 +132,13 @@ class VirtualClock:
     def _end_for_busy_loop(self) -> None:
         self.end_by_limit(
             "busy loop",
-            f"{MAX_STEPS_PER_INSTANT:,} steps at {self._time_text()}, but time does not pass: a task never waits",
+            f"{MAX_STEPS_PER_INSTANT:,} steps at {self._time_text()}, but time does not advance: a task never waits",
         )
 
     def _end_for_backlog(self) -> None:
         self.end_by_limit(
-            "backlog", f"{MAX_PENDING_EVENTS:,} events wait at {self._time_text()}: each message causes more messages"
+            "backlog",
+            f"{MAX_PENDING_EVENTS:,} events are pending at {self._time_text()}: each message causes more messages",
         )
 
     def _end_for_flood(self) -> None:

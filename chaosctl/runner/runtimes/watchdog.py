@@ -51,7 +51,7 @@ def stop_busy_loops(
         limit_s = interval_s if is_interrupted() else MAX_BUSY_S
         node = current_node.get()  # The handler runs in the context of the interrupted task. None if that is no node.
         if stuck_s >= limit_s and node is not None:
-            end(f"{node} computed for {stuck_s:g} s of CPU time and never waited")
+            end(f"{node} computed for {stuck_s:g} s of CPU time without yielding")
             raise BusyLoop
 
     previous_handler = signal.signal(signal.SIGVTALRM, on_alarm)

@@ -43,7 +43,7 @@ class AccountOptions(WorkloadOptions, frozen=True):
     exclusive_shares = ("deposits", "reads")
 
     deposits: Share = 0.3
-    """Share of deposits."""
+    """Fraction of deposits."""
     reads: Share = 0.1
     """Fraction of requests for the balance."""
     opening: int | None = None
@@ -59,7 +59,7 @@ class AccountOptions(WorkloadOptions, frozen=True):
 
 
 class Account(Workload):
-    """Clients `deposit` and `withdraw`, and ask for the `balance`. Each account entry has a unique number.
+    """Clients `deposit` and `withdraw`, and query the `balance`. Each account entry has a unique number.
 
     The response contains the position in the statement. A withdrawal fails if the balance is too low. At the end,
     clients request the whole statement from every node.

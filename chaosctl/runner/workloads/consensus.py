@@ -42,13 +42,13 @@ class ConsensusOptions(FinalReadOptions, frozen=True):
     starts_with_first_fault: ClassVar[bool] = True
 
     start: Duration = 0.0
-    """When clients begin to propose. If all faults have fixed times, the default is that of the first, which then meets
-    an open decision. With "0s", a later fault shows whether the chosen value survives.
+    """When clients begin to propose. If all faults have fixed times, the default is that of the first, so it is
+    injected before a value is chosen. With "0s", a later fault shows whether the chosen value survives.
     """
 
 
 class Consensus(Workload):
-    """Clients `propose` different values and learn which one is chosen. At the end, they ask every learner.
+    """Clients `propose` different values and learn which one is chosen. At the end, they query every learner.
 
     Only the first proposals decide anything, so read `decision-latency` rather than the median latency. `learn`
     returns the value that the node has learned, or null.
@@ -100,7 +100,7 @@ class Consensus(Workload):
 
 
 class Leadership(Workload):
-    """Clients ask `who-leads`. The response names a leader that a majority has confirmed after the request."""
+    """Clients send `who-leads`. The response names a leader that a majority has confirmed after the request."""
 
     operations = ("who-leads",)
     idempotent = frozenset({"who-leads"})
@@ -120,7 +120,7 @@ class NoOperations(Workload):
 
 
 class Suspects(Workload):
-    """Clients ask a monitor which nodes it suspects."""
+    """Clients query a monitor for the nodes that it suspects."""
 
     operations = ("suspects",)
     idempotent = frozenset({"suspects"})
@@ -144,9 +144,10 @@ class FencedWork(Workload):
 
 
 class Tasks(Workload):
-    """Clients submit tasks with unique numbers, and learn which run of a task counts.
+    """Clients submit tasks with unique numbers, and learn which execution of a task took effect.
 
-    A task may run twice after a failover, but only one run may take effect. At the end, each node says which one did.
+    A task may run twice after a failover, but only one execution may take effect. At the end, each node says which one
+    did.
     """
 
     Options = FinalReadOptions

@@ -64,7 +64,7 @@ class KafkaOptions(WorkloadOptions, frozen=True):
     keys: Count = 4
     """Number of logs in use at the same time."""
     writes_per_key: Count = 128
-    """After so many messages, a new log replaces the old one."""
+    """After this many messages, a new log replaces the old one."""
     commits: bool = True
     """Whether clients commit offsets and list committed offsets."""
 

@@ -49,13 +49,13 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     keys: Count = 5
     """Number of keys."""
     reads: Share = 0.5
-    """Share of reads."""
+    """Fraction of reads."""
     cas: Share = 0.0
     """Fraction of compare-and-set operations."""
     in_a_row: Count = 1
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
     writes_first: bool = False
-    """Clients only write until one write has succeeded, because reads of an empty store compare nothing."""
+    """Clients only write until one write has succeeded, because reads of an empty store verify nothing."""
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of each operation: a cas of an unknown key becomes a write."""

@@ -76,7 +76,7 @@ class CommutativeOptions(WorkloadOptions, frozen=True):
     """What clients do."""
 
     reads: Share = 0.5
-    """Share of reads."""
+    """Fraction of reads."""
 
     def shares(self) -> dict[str, float]:
         """Return the share of reads, and that of updates under both names that a subclass may give them."""
@@ -133,7 +133,7 @@ class Commutative(Workload):
         if f == "read" and value is not None:
             raise ValueError("a read takes no value")
         if f != "read" and value is None:
-            raise ValueError(f"{f} takes what is added")
+            raise ValueError(f"{f} takes the value to add")
         return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> Body:

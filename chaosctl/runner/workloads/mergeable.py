@@ -38,7 +38,7 @@ class MergeableOptions(WorkloadOptions, frozen=True):
     keys: Count = 3
     """Number of keys."""
     reads: Share = 0.4
-    """Share of reads."""
+    """Fraction of reads."""
 
     def shares(self) -> dict[str, float]:
         """Return the share of reads, and an upper bound on the share of each update that a subclass may send."""

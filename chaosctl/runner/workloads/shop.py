@@ -97,7 +97,7 @@ class Shop(Workload):
             return Invocation(f)
         if not isinstance(value, int) or value < 0:
             meaning = "an order" if f == "track" else "an item, from 0"
-            raise ValueError(f"{f} takes a whole number: {meaning}")
+            raise ValueError(f"{f} takes an integer: {meaning}")
         return self._new_order(value) if f == "order" else Invocation(f, value)
 
     def script_value(self, f: str, value: Any) -> Any:

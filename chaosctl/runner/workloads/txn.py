@@ -101,7 +101,7 @@ class _Transactions(Workload):
         answer = reply["txn"]
         if len(answer) != len(invocation.value):
             raise ValueError(
-                f"the answer has {len(answer)} micro-operations, but the request had {len(invocation.value)}"
+                f"the response has {len(answer)} micro-operations, but the request had {len(invocation.value)}"
             )
         for sent, answered in zip(invocation.value, answer, strict=True):
             self._check_micro_operation(sent, answered)
@@ -134,7 +134,7 @@ class _Transactions(Workload):
         is_read = f == "r"
         changes_write = not is_read and reply_value != value
         if reply_f != f or reply_key != key or changes_write:
-            raise ValueError(f"{sent} was answered by {list(answered)}")
+            raise ValueError(f"{sent} got the response {list(answered)}")
         if is_read and self.write_name == "append" and not isinstance(reply_value, list | None):
             raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
 

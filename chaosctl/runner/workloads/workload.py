@@ -135,7 +135,7 @@ class Outcome(msgspec.Struct, frozen=True):
 def require_int(value: Any) -> int:
     """Return an integer from a reply. Raises ValueError for anything else, such as 9.5, "9" or true."""
     if type(value) is not int:
-        raise ValueError(f"{str(value)[:MAX_QUOTED_CHARS]!r} is not a whole number")
+        raise ValueError(f"{str(value)[:MAX_QUOTED_CHARS]!r} is not an integer")
     return value
 
 

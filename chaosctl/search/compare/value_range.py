@@ -72,9 +72,9 @@ class ValueRange:
             examples = "10..200, 0%..20% or 50ms..2s"
             raise BadInput(f"--vary {option}: a range needs two numbers or durations, such as {examples}.") from None
         if low_kind != high_kind:
-            raise BadInput(f"--vary {option}: write both ends with a unit, or both without one.")
+            raise BadInput(f"--vary {option}: write both bounds with a unit, or both without one.")
         if low >= high:
-            raise BadInput(f"--vary {option}: the first end must be below the second.")
+            raise BadInput(f"--vary {option}: the first bound must be below the second.")
         return cls(key, Axis(low, high), low_kind)
 
     def text(self, number: float) -> str:

@@ -99,7 +99,7 @@ def connect(address: str) -> Any:
     try:
         client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:
-        raise BadInput(f"--dask {address}: no scheduler answers: {error}") from error
+        raise BadInput(f"--dask {address}: cannot reach the scheduler: {error}") from error
     if problem := _problem_with_workers(client):
         client.close()
         raise BadInput(f"--dask {address}: {problem}")

@@ -56,8 +56,8 @@ class JobFailure:
     def of_status(cls, status: int | None) -> "JobFailure":
         """Describe a worker's exit status. A negative status is a signal number."""
         if status is not None and status < 0:
-            return cls(f"its worker was ended by {signal.Signals(-status).name}")
-        return cls(f"its worker ended with status {status}")
+            return cls(f"its worker was killed by {signal.Signals(-status).name}")
+        return cls(f"its worker exited with status {status}")
 
 
 class JobRunner(Protocol[JobT, ResultT_co]):

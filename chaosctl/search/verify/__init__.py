@@ -328,9 +328,9 @@ class Verification:
                 return
             yield
         self.doubt = (
-            f"The search found a run that violates {', '.join(sorted(violated))}, but could not repeat it with a true "
-            "clock and real random numbers. The protocol may rightly rely on time or chance, as a lease does, so this "
-            "proves no bug. Test it with `chaosctl explore`, which simulates both."
+            f"The search found a run that violates {', '.join(sorted(violated))}, but could not reproduce it with "
+            "an accurate clock and real random numbers. The protocol may legitimately rely on timing or randomness, "
+            "as a lease does, so this proves no bug. Test it with `chaosctl explore`, which simulates both."
         )
         self._unconfirmed_count += 1
         if self._unconfirmed_count == MAX_UNCONFIRMED:

@@ -31,12 +31,12 @@ from chaosctl.search.verify.scope import BoundedSystem, ClientRequest
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import plural
 
-WHY_NOT_JUDGED = {Timing.TRUE_TIMES: "needs true times", Timing.END_OF_RUN: "needs a run that has come to rest"}
+WHY_NOT_JUDGED = {Timing.TRUE_TIMES: "needs real timing", Timing.END_OF_RUN: "needs a quiescent final state"}
 
 WHY_IN_PART = "needs final reads to find what was lost, so only the other reads were compared"
 
 WHY_NOT_REPEATED = (
-    "A violation did not happen again with the same steps, so the pattern is not deterministic. "
+    "A violation did not reproduce with the same steps, so the pattern is not deterministic. "
     "To find the cause, simulate it, and use `chaosctl replay` on that run."
 )
 
@@ -204,7 +204,9 @@ def _why_in_doubt(search: Verification) -> str:
     if search.violated_in_model:
         violated = ", ".join(sorted(search.violated_in_model))
         cause = _what_ended(search)
-        return f"The search found a run that seems to violate {violated}, but ended before it could repeat it. {cause}"
+        return (
+            f"The search found a run that seems to violate {violated}, but ended before it could reproduce it. {cause}"
+        )
     return ""
 
 
@@ -215,7 +217,7 @@ def _why_no_pass(search: Verification, passing: Finished | None, coverage: _Cove
         return why
     if scope.own_checks.isdisjoint(search.judge.checks):  # The judge leaves out the timings in `WHY_NOT_JUDGED`.
         return (
-            "Each check of the pattern needs true times or a run that has come to rest, so no bounds can give a pass. "
+            "Each check of the pattern needs real timing or a quiescent final state, so no bounds can give a pass. "
             "Use `chaosctl explore`."
         )
     for name in scope.plan.experiment.expect.violates:
@@ -223,9 +225,9 @@ def _why_no_pass(search: Verification, passing: Finished | None, coverage: _Cove
             return f"{name} should fail, but it {_why_undecided(search, name)}."
     if passing is None:
         advice = "Allow more time or more timers, or use `chaosctl explore`."
-        return f"No check of the pattern compared anything within the finished bounds, so they show nothing. {advice}"
+        return f"No check of the pattern compared anything within the finished bounds, so they prove nothing. {advice}"
     if not scope.has_named_bounds:
-        return "That is no pass, because the file names no bounds, and a longer search may still find a bug."
+        return "This is not a pass, because the file sets no bounds, and a longer search may find a bug."
     return ""
 
 
@@ -244,7 +246,7 @@ def _with_search_extent(why: str, search: Verification, passing: Finished | None
     if search.finished:
         best = passing or max(search.finished.values())
         if missing := _missing_causes(search.scope, best):
-            why += f" The best bounds that it has finished allow {' and '.join(missing)}."
+            why += f" The best finished bounds allow {' and '.join(missing)}."
 
     work = f"{search.state_count:,} {plural(search.state_count, 'state')}"
     if search.swarm:
@@ -259,7 +261,7 @@ def _missing_causes(scope: BoundedSystem, finished: Finished) -> list[str]:
     if not finished.bounds.crashes:
         missing.append("no crash")
     if not scope.has_conflict(finished.operations):
-        missing.append("no two writes that conflict")
+        missing.append("no conflicting writes")
     return missing
 
 
@@ -275,7 +277,7 @@ def _record_counterexample(scope: BoundedSystem, found: JudgedRun, results: Path
     folder, run_verdict = write_run(scope, found.seed, found.steps, results)
     why = run_verdict.why
     if lost := first_skipped_delivery(scope, found):  # Its steps alone would look as if the order had been ignored.
-        why += f' The link from {lost.sender} to {lost.node} kept its order, but lost a message "{lost.name}".'
+        why += f' The link from {lost.sender} to {lost.node} delivered in order, but dropped a message "{lost.name}".'
     violation = Violation(violates=sorted(found.violated), why=why, steps=found.steps, run=str(folder))
     if scope.info.vocabulary.nodes_with_variables:
         violation["changes"] = changes_by_step(scope, found.seed, found.steps)

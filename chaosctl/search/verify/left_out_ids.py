@@ -30,7 +30,7 @@ def _refuse_use(*_operands: object) -> NoReturn:
         frame = frame.f_back
     raise IdUsed(
         f"{frame.f_code.co_qualname} (line {frame.f_lineno}) uses the msg_id or in_reply_to of a node's message. "
-        "The search leaves these IDs out, because each resend would otherwise be a new state. "
+        "The search ignores these IDs, because each resend would otherwise be a new state. "
         "Number your messages in a field of their own."
     )
 

@@ -136,7 +136,7 @@ class StateSpace:
         elif is_timer(taken):
             place = f"to the timer in {state.timers[timer_index(taken)]}"
         else:
-            place = "to the end of a sync" if taken == SYNC else "to its start"
+            place = "to a completed fsync" if taken == SYNC else "to its start"
         return CannotVerify(
             f"{state.node} reacted {place} in two ways, although its state looked the same. So it depends on something "
             "that the search cannot see, such as a variable of a library, or the msg_id of a stored message."

@@ -276,8 +276,8 @@ def test_an_invalid_invariant_is_bad_input(changes, message):
     [
         ('{"a": 1 / 0}', "ZeroDivisionError", True),
         pytest.param('{"a": 1 / 0}', "ZeroDivisionError", False, marks=ON_PROCESSES),
-        ('{"a": self.lock()}', 'the variable "a" is no JSON', True),
-        ('{"a": {1: 2}}', 'the variable "a" is no JSON: write str(key)', True),
+        ('{"a": self.lock()}', 'the variable "a" is not JSON-serializable', True),
+        ('{"a": {1: 2}}', 'the variable "a" is not JSON-serializable: write str(key)', True),
         ("None", "variables() must return a dict", True),
     ],
 )

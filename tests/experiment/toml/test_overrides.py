@@ -44,12 +44,12 @@ def test_last_override_wins(catalogue):
 @pytest.mark.parametrize(
     ("override", "path", "message"),
     [
-        ("workload.clients=many", "workload.clients", 'whole number from 1 to 10000, not "many"'),
+        ("workload.clients=many", "workload.clients", 'integer from 1 to 10000, not "many"'),
         ("workload.client=16", "workload.client", 'Did you mean "clients"'),
         ("faults[0].at=5", "faults[0].at", 'write "5s"'),
         ("faults[1].at=5s", "", "[1] does not exist"),  # An override that cannot be applied has no path.
         ("faults.at=5s", "", "faults[0].at"),
-        ("system.nodes.count=3", "system.nodes", "must be a whole number"),
+        ("system.nodes.count=3", "system.nodes", "must be an integer"),
         ("duration.at=3s", "", "is not a table"),
         ("workload.clients", "", "must look like"),
         ("=3", "", "must look like"),

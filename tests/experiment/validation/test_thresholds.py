@@ -41,10 +41,10 @@ def test_bound_is_converted_to_the_metrics_unit(metric, bound, number):
 @pytest.mark.parametrize(
     ("metric", "bound", "message"),
     [
-        ("availability", 95, "availability is a share"),
-        ("availability", "120%", "availability is a share"),
-        ("availability", "50ms", "availability is a share"),
-        ("availability", -0.1, "availability is a share"),
+        ("availability", 95, "availability is a ratio"),
+        ("availability", "120%", "availability is a ratio"),
+        ("availability", "50ms", "availability is a ratio"),
+        ("availability", -0.1, "availability is a ratio"),
         ("latency-p95", "95%", "must be a duration"),
         ("throughput", "5/m", "throughput is a rate"),
         ("lost-writes", "5/s", "lost-writes is a number"),

@@ -93,7 +93,7 @@ def test_swarm_choices_are_listed():
 @pytest.mark.parametrize(
     ("changes", "word"),
     [
-        ({"died": {"7": "its worker was ended by SIGKILL"}}, "RUN ERROR"),
+        ({"died": {"7": "its worker was killed by SIGKILL"}}, "RUN ERROR"),
         ({"broken": [{"count": 1, "why": "n1 ended", "seeds": [3]}]}, "RUN ERROR"),
         ({"unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "UNKNOWN"),
         ({"passed": 0}, "UNKNOWN"),

@@ -50,7 +50,7 @@ def test_a_failed_start_command_makes_the_verdict_unknown(run_nodes):
     run = run_nodes("correct", more=command_fault(start=["ls", "/no-such-folder"], end=["true"]))
 
     assert run.verdict == "unknown"
-    assert "ended with status 2: ls: cannot access" in run.why
+    assert "exited with status 2: ls: cannot access" in run.why
 
 
 @pytest.mark.thorough
@@ -58,4 +58,4 @@ def test_a_hanging_end_command_makes_the_verdict_unknown(run_nodes):
     run = run_nodes("correct", more=command_fault(start=["true"], end=["sleep", "600"], timeout="1s"))
 
     assert run.verdict == "unknown"
-    assert "did not end within 1 s" in run.why
+    assert "did not exit within 1 s" in run.why

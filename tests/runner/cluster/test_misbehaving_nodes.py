@@ -107,7 +107,7 @@ def test_a_body_that_is_not_an_object_is_ignored(run_nodes):
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("behaviour", "why"),
-    [("answer-nothing", "an echo_ok without `echo`"), ("answer-wrong-type", "the answer to echo is not a thanks")],
+    [("answer-nothing", "an echo_ok without `echo`"), ("answer-wrong-type", "the response to echo is not a thanks")],
 )
 def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, behaviour, why):
     run = run_nodes(behaviour, "n2")
@@ -182,7 +182,7 @@ def test_on_exit_restart_keeps_a_node_serving_and_is_throttled(run_nodes):
 def test_the_error_quotes_stderr_if_no_node_starts(run_nodes):
     with pytest.raises(RunError) as raised:
         run_nodes("die-at-init")
-    assert "ended before answering init (exit status 7)" in str(raised.value)
+    assert "exited before responding to init (exit status 7)" in str(raised.value)
     assert "n2: the disk is \\x1b[5mon fire" in str(raised.value)
 
 
@@ -214,7 +214,7 @@ def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
     assert "n1" in answering_nodes(run)
     assert run.verdict == "unknown"
     assert "n2: it did not answer init" in run.why
-    assert "no answer within 3 s" in problem_report(run)
+    assert "no response within 3 s" in problem_report(run)
 
 
 @pytest.mark.thorough

@@ -52,7 +52,7 @@ def test_a_read_only_results_folder_is_named_before_anything_starts(program, run
     file = program.write(echo_experiment("correct"))
     result = run_with_tmpfs("ro", f"{CHAOSCTL} run {file}")
     assert result.returncode == ExitCode.RUN_ERROR
-    assert result.stderr == "results/correct cannot be written: Read-only file system. Choose another folder.\n"
+    assert result.stderr == "results/correct cannot be written: Read-only file system. Choose another directory.\n"
     assert result.stdout == ""
 
 
@@ -60,7 +60,7 @@ def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     (program.folder / "results").write_text("not a folder")
     result = program.run("run", program.write(echo_experiment("correct")))
     assert result.returncode == ExitCode.RUN_ERROR
-    assert result.stderr == "results/correct cannot be written: Not a directory. Choose another folder.\n"
+    assert result.stderr == "results/correct cannot be written: Not a directory. Choose another directory.\n"
 
 
 @pytest.mark.conformance

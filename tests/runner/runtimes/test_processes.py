@@ -438,7 +438,7 @@ def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monk
             supervisor.process.kill()
             await trio.sleep(HANG_TIMEOUT_S)
 
-    with Supervisor() as supervisor, pytest.raises(RunError, match="process that starts the nodes ended"):
+    with Supervisor() as supervisor, pytest.raises(RunError, match="process that starts the nodes exited"):
         trio.run(scenario, supervisor)
     assert wait_for_leftovers(mark) == []
 

@@ -56,7 +56,7 @@ def test_a_forbidden_call_names_its_location_and_a_replacement(name: str) -> Non
         refusals.append(str(refusal.value))
 
     simulate(start_one_node, program_of(call_forbidden))
-    assert f"{name} gives another result in each run. Use " in refusals[0]
+    assert f"{name} is not deterministic. Use " in refusals[0]
     assert Path(__file__).name in refusals[0]
 
 
@@ -109,7 +109,7 @@ def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None
             with suppress(Exception):  # A pattern must not be able to swallow the watchdog's error.
                 sum(range(100))
 
-    with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
+    with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time without yielding"):
         simulate(start_one_node, program_of(spin))
 
 

@@ -170,7 +170,7 @@ class BusyLoop(Role):
 
 def test_the_watchdog_stops_a_busy_handler(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
-    with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
+    with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time without yielding"):
         run_role(BusyLoop, until_ms=2)
 
 
@@ -185,7 +185,7 @@ def test_no_search_tolerates_a_run_that_the_simulation_had_to_stop(monkeypatch: 
     verdict = run_in_simulation(make_paxos_plan(), None).verdict
     assert verdict.verdict == "unknown"
     assert verdict.is_suspected
-    assert "never waited" in verdict.why
+    assert "without yielding" in verdict.why
 
 
 class InterruptedOnce(Role):

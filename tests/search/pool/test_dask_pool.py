@@ -88,5 +88,5 @@ def test_a_job_that_raises_on_a_cluster_is_named(address):
 
 def test_missing_scheduler_is_bad_input(monkeypatch):
     monkeypatch.setattr("chaosctl.search.pool.dask.CONNECT_TIMEOUT_S", 0.2)
-    with pytest.raises(BadInput, match="no scheduler answers"):
+    with pytest.raises(BadInput, match="cannot reach the scheduler"):
         list(DaskPool(jobs.square, "tcp://127.0.0.1:9").run([1]))

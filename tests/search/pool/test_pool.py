@@ -1,7 +1,7 @@
 """A pool reports every job exactly once, and identifies jobs that crash their worker.
 
 `Pool(function).run(jobs)` yields (job, result) pairs in any order. The result is `JobFailure` if the function raised
-or its worker ended. The functions are in jobs.py, where workers can import them.
+or its worker exited. The functions are in jobs.py, where workers can import them.
 """
 
 import os
@@ -26,7 +26,7 @@ def test_crashing_jobs_are_identified():
     results = list(Pool(jobs.square_or_crash, workers=2).run(range(200)))
     assert len(results) == 200
     reasons = {job: result.reason for job, result in results if isinstance(result, JobFailure)}
-    assert reasons == dict.fromkeys(jobs.CRASHING_JOBS, "its worker ended with status 3")
+    assert reasons == dict.fromkeys(jobs.CRASHING_JOBS, "its worker exited with status 3")
     assert all(result == job * job for job, result in results if not isinstance(result, JobFailure))
 
 
@@ -34,7 +34,7 @@ def test_crashing_jobs_are_identified():
 def test_pool_ends_if_every_job_crashes():
     results = list(Pool(jobs.kill_worker, workers=2).run(range(5)))
     assert sorted((job, result.reason) for job, result in results) == [
-        (job, "its worker was ended by SIGKILL") for job in range(5)
+        (job, "its worker was killed by SIGKILL") for job in range(5)
     ]
 
 

@@ -154,7 +154,7 @@ def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     pasted = result_of(search_of(ids_file() + printed_table(result)))
 
     assert (result["verdict"], result["exit_code"]) == ("unknown", ExitCode.UNKNOWN)
-    assert re.search(rf"No bug was found in {search.state_count} states\..*names no bounds.*no crash", result["why"])
+    assert re.search(rf"No bug was found in {search.state_count} states\..*sets no bounds.*no crash", result["why"])
     assert result["table"] in verify_page(result, Path())
     assert (pasted["verdict"], pasted["table"]) == ("pass", "")
     assert pasted["finished"] == result["finished"][-1:]
@@ -198,9 +198,9 @@ def writes_and_a_read(second_key):
     [
         pytest.param("crashes = 1", "", "", marks=pytest.mark.thorough),
         ("crashes = 0", "", "no crash."),
-        ("crashes = 1, operations = 2", "", "no two writes that conflict."),
+        ("crashes = 1, operations = 2", "", "no conflicting writes."),
         ("timers = 0", writes_and_a_read(0), "no crash."),
-        ("timers = 0", writes_and_a_read(1), "no crash and no two writes that conflict."),
+        ("timers = 0", writes_and_a_read(1), "no crash and no conflicting writes."),
     ],
     ids=["both", "no crash", "one write", "one key", "two keys"],
 )

@@ -88,7 +88,7 @@ def test_endless_loop_or_malformed_event_is_unknown(body, words):
 def test_busy_loop_is_unknown(monkeypatch):
     monkeypatch.setattr("chaosctl.runner.runtimes.watchdog.MAX_BUSY_S", 0.1)
     write_toy(work("while True: pass"))
-    assert_unknown(verify("timers = 1"), "never waited")
+    assert_unknown(verify("timers = 1"), "without yielding")
 
 
 @pytest.mark.parametrize(
@@ -217,7 +217,12 @@ def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch
     [
         ("", "ping.number < self.last", "fail", ""),
         ("ordered_links=True", "ping.number < self.last", "pass", "Reordering was not tried"),
-        ("ordered_links=True", "ping.number > self.last + 1", "fail", 'kept its order, but lost a message "ping"'),
+        (
+            "ordered_links=True",
+            "ping.number > self.last + 1",
+            "fail",
+            'delivered in order, but dropped a message "ping"',
+        ),
         ('ordered_links=True, tolerates=("delay",)', "ping.number != self.last + 1", "pass", "only after a crash"),
     ],
 )

@@ -79,8 +79,10 @@ def test_actions_that_fail_or_hang_give_unknown_with_their_output_and_leave_noth
     assert finished.verdict.why in whys.values()
     assert whys.keys() == actions.keys()
     assert "status 500 'the disk is on fire'" in whys["refused"]
-    assert whys["wrong"] == 'Action "wrong" failed at n1: its command ended with status 3: bad key ${ADMIN_KEY} for n1.'
-    assert re.fullmatch(r".* did not end within 1 s:[ y]{,310}\.", whys["endless"])
+    assert (
+        whys["wrong"] == 'Action "wrong" failed at n1: its command exited with status 3: bad key ${ADMIN_KEY} for n1.'
+    )
+    assert re.fullmatch(r".* did not exit within 1 s:[ y]{,310}\.", whys["endless"])
     assert not [each for each in psutil.process_iter(["cmdline"]) if each.info["cmdline"] == ["sleep", "987"]]
 
 

@@ -168,8 +168,8 @@ def test_a_crash_that_damages_nothing_gives_no_pass(faults, words):
         (3, [damage("flip"), damage("remove", '"n3"', at="1s")], r"faults\[1\].disk: would damage the data of 2"),
         (3, [damage("flip"), damage("wipe", '"n3"', at="1s")], "2 of the 3 nodes"),
         (3, [damage("keep", keys=', file = "log"')], 'needs disk = "truncate"'),
-        (3, [damage("flip", keys=', file = "{data}/log"')], "without that folder"),
-        (3, [damage("flip", keys=', file = "../log"')], "without that folder"),
+        (3, [damage("flip", keys=', file = "{data}/log"')], "without that directory"),
+        (3, [damage("flip", keys=', file = "../log"')], "without that directory"),
     ],
 )
 def test_a_file_that_could_prove_nothing_is_rejected(nodes, faults, words):

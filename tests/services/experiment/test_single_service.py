@@ -172,7 +172,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service_file(service_keys='environment.X = { n1 = "" }'), "environment.X: has no value for n2 and n3."),
         (service_file(start='"./kvd", { n1 = "", n2 = "" }'), "start[1]: has no value for n3."),
         (service_file(start='"./kvd", { n1 = "", n2 = "", n3 = "{nmae}" }'), "start[1].n3: unknown placeholder"),
-        (service_file(service_keys="environment.X = { n1 = 1 }"), "environment.X.n1: must be text in quotes, not 1."),
+        (service_file(service_keys="environment.X = { n1 = 1 }"), "environment.X.n1: must be a quoted string, not 1."),
         (service_file().replace("start = [", "start.n1 = [] #"), "start.n1: must have at least 1 entry."),
         # Workloads, networks and faults.
         (service_file(top_level='workload = { kind = "shop" }'), 'a service cannot have the workload "shop"'),

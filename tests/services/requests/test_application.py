@@ -431,7 +431,7 @@ def test_an_unused_server_prevents_a_pass(run, network):
     ("override", "message"),
     [
         ('system.services.migrate.start=["python3", "-c", "1/0"]', "migrate failed with status 1: ZeroDivisionError"),
-        ('system.services.worker.start=["false"]', "worker ended before it was ready"),
+        ('system.services.worker.start=["false"]', "worker exited before it was ready"),
         ('expect.effects.order.command=["cat", "ordres"]', "expect.effects.order: cat failed"),
         ('expect.effects.order.command=["cut", "-c3-", "orders"]', "expect.effects.order lists only others"),
         ("system.services.api.operations.order.answer=id", 'Did you mean answer = "order"'),
