@@ -103,7 +103,7 @@ def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[st
     report: dict[str, Any] = json.loads(result.stdout)
     if "groups" in report:  # The search of a service.
         whys = [" ".join([group["why"], *group["details"]]) for group in report["groups"]]
-        whys = [re.sub(r" The last file calls.*", "", why) for why in whys]
+        whys = [re.sub(r" The last file system calls.*", "", why) for why in whys]
         report |= {"verdict": {0: "pass", 1: "fail"}.get(report["exit_code"], "unknown"), "why": " ".join(whys)}
     print(f"{report['verdict']}: {report['why']}", file=sys.stderr)
     details = [sentence for each in report.get("findings", ()) for sentence in _sentences(each)]

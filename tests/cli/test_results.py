@@ -352,7 +352,7 @@ def read_output(command: str) -> str:
 
 def test_the_highest_rate_that_meets_a_latency_goal_is_that_of_the_queue():
     output = read_output("capacity/latency-goal")
-    highest = float(re.search(r"hold for rate from 30 to ([\d.]+) ", output)[1])
+    highest = float(re.search(r"pass for rate from 30 to ([\d.]+) ", output)[1])
     most_fail = float(re.search(r"in most from ([\d.]+) ", output)[1])
     assert 0.9 * md1_highest_rate(p95_ms=50) <= highest <= md1_highest_rate(p95_ms=50)
     assert most_fail == pytest.approx(md1_highest_rate(p95_ms=50), rel=0.05)
@@ -360,7 +360,7 @@ def test_the_highest_rate_that_meets_a_latency_goal_is_that_of_the_queue():
 
 def test_an_election_timeout_must_outlast_a_late_heartbeat_and_fit_twice_into_the_goal():
     output = read_output("raft-election/jitter")
-    lowest_ms, highest_ms = map(float, re.search(r"hold for \w+ from (\d+) ms to (\d+) ms", output).groups())
+    lowest_ms, highest_ms = map(float, re.search(r"pass for \w+ from (\d+) ms to (\d+) ms", output).groups())
     assert 50 + 30 < lowest_ms < highest_ms < 1000 / 2
     assert re.search(r"elections misses .*? from 50 ms .* failover-time misses .*? to 2 s", output)
 

@@ -228,7 +228,9 @@ def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
     assert result.returncode == ExitCode.UNKNOWN
     reason = " ".join(result.stdout.split())
-    assert re.search(r"A bug in chaosctl ended n\d .*: ZeroDivisionError: .* \(.*sitecustomize.py, line 5\)", reason)
+    assert re.search(
+        r"A bug in chaosctl terminated n\d .*: ZeroDivisionError: .* \(.*sitecustomize.py, line 5\)", reason
+    )
 
 
 @pytest.mark.thorough

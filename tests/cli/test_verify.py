@@ -110,7 +110,7 @@ def test_report_draws_every_step_and_no_lost_message():
 
     assert len(re.findall("[◄►]", report)) == 72
     assert report.count("(duplicate)") == 69
-    assert re.search("(?s)wakes from a timer.*begins a slow sync.*finishes its slow sync.*crash.*restart", report)
+    assert re.search("(?s)wakes from a timer.*begins a slow fsync.*finishes its slow fsync.*crash.*restart", report)
 
 
 @pytest.mark.thorough
@@ -126,10 +126,10 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
     text = stdout_of("verify greeting.toml --html", exit_code)
 
     assert '1  n2 receives hello from n1: text "<img>' in text
-    report = stdout_of(re.search("Draw it: chaosctl (.*)", text)[1])
+    report = stdout_of(re.search("Diagram: chaosctl (.*)", text)[1])
     assert "exits on its own: " in report
     assert "\x1b" not in text + report
-    stdout_of(re.search("Repeat it: chaosctl (.*)", text)[1])
+    stdout_of(re.search("Reproduce: chaosctl (.*)", text)[1])
     for page in ("verify/verify.html", "latest/report.html"):
         assert "<img>" not in Path("results/greeting", page).read_text()
 
@@ -163,4 +163,4 @@ def test_log_shows_progress_and_sigterm_prints_what_is_known():
     assert re.match(r"[\d,]+ states, [\d,]+ seeds; finished: operations 1", progress)
     assert process.returncode == ExitCode.INTERRUPTED
     assert stdout.count("Interrupted.") == 1
-    assert "slow syncs" in stdout
+    assert "slow fsyncs" in stdout

@@ -286,7 +286,7 @@ def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
         picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, NS_PER_S)
     downtime_s = read_run(engine.finish()).metrics.value("downtime")
     assert 1 < downtime_s < 1.6
-    assert f"clients are not served for {span_text(downtime_s)}" in [text for _, text, _ in picture.timeline]
+    assert f"clients see an outage of {span_text(downtime_s)}" in [text for _, text, _ in picture.timeline]
 
 
 @pytest.mark.thorough

@@ -71,7 +71,9 @@ class Files:
                 term = fields.get("term", fields.get("epoch"))
                 regions = [region for region, nodes in self.info["regions"].items() if node in nodes]
                 name = f"{node} ({regions[0]})" if regions else node
-                lines.append((row["time"], f"{name} leads (term {term})" if term else f"{name} leads"))
+                lines.append(
+                    (row["time"], f"{name} becomes leader (term {term})" if term else f"{name} becomes leader")
+                )
             elif row["event"] == self.info["stepped_down_event"] and node in leaders:
                 leaders.remove(node)
                 lines.append((row["time"], f"{node} steps down"))
@@ -137,7 +139,7 @@ class Files:
         assert nodes or high + rounding_ns >= max(failures, default=time) - time, "it lasts until the last failure"
 
     def check_share(self, start, end, f, nodes, percent):
-        """Check "55 % are served until". Operations under way at either end may count on the other side of it."""
+        """Check "55 % succeed until". Operations under way at either end may count on the other side of it."""
         calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
         fault_ends = [row["time"] for row in self.faults if row["phase"] == "healed"]
         due = [call for call in calls if start <= call["due"] < end]
@@ -162,7 +164,7 @@ class Files:
     def check_leaders(self, time, nodes):
         for node in nodes:
             said = [text for at, text in self.leader_lines() if at <= time and text.startswith(f"{node} ")]
-            assert " leads" in said[-1]
+            assert " becomes leader" in said[-1]
 
     def check_lost_writes(self, time, count):
         lost = json.loads((self.folder / "metrics.json").read_text())["lost-writes"]["values"]

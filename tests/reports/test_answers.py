@@ -36,7 +36,7 @@ def screen(text, exit_code=0):
         ('"split-brain", nodes = 4, options.tie_breaker = "n1"', '"n1", "n2"', "the majority"),
         ('"multi-paxos", nodes = 4, options = { phase_1 = 3, phase_2 = 2 }', '"leader", "follower"', "the majority"),
         ('"quorum-register", nodes = 3, options = { r = 1, w = 3 }', '"n1"', None),
-        ('"primary-backup", nodes = 2, options.mode = "asynchronous"', '"n2"', "the side that went on"),
+        ('"primary-backup", nodes = 2, options.mode = "asynchronous"', '"n2"', "the side that stayed available"),
         ('"two-phase-commit", nodes = 3', '"n1"', None),
     ],
 )
@@ -119,4 +119,4 @@ def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_missed_it_befo
         """,
         exit_code=1,
     )
-    assert ("none of its faults" not in text) == is_fault_blamed
+    assert ("not be attributed to a fault" not in text) == is_fault_blamed

@@ -89,7 +89,7 @@ def test_paxos_is_down_without_a_majority_and_says_which_fault_came_too_late():
     late = 'name = "late", kind = "crash", target = "n1", at = "4s"'
     text = screen("paxos", at_one_second("restart", "majority"), late)
     assert 1.95 < number(text, "downtime") < 2.5
-    assert '! "late" met no open decision' in text
+    assert '! "late" began after consensus' in text
     assert 'set workload.options.start = "4s"' in " ".join(text.split())
     assert "% during faults" not in text
 
@@ -114,7 +114,7 @@ def test_message_table_serves_while_its_broker_is_down():
 )
 def test_screen_says_why_no_standby_took_over(pattern, nodes, fault, reason):
     text = screen(pattern, fault, system=f"nodes = {nodes}")
-    assert re.search(f"No node took over from .*{reason}", " ".join(text.split()))
+    assert re.search(f"There was no failover from .*{reason}", " ".join(text.split()))
 
 
 @pytest.mark.thorough

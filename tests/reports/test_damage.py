@@ -48,7 +48,7 @@ def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
     recount = Recount(run.recording)
     harms = found_harms(run)
     if experiment in WITHOUT_DAMAGE:
-        assert [harm.text for harm in harms] == ["a rule of the protocol was broken, but no data was damaged"]
+        assert [harm.text for harm in harms] == ["a protocol invariant was violated, but the data is intact"]
         return
 
     assert any(harm.check for harm in harms)

@@ -27,7 +27,7 @@ def experiment(system, *faults, duration="2s"):
 )
 def test_only_a_failed_handover_is_reported(simulated, fault, has_failed):
     summary = summary_of(simulated(experiment('pattern = "raft", nodes = 3', N1_STANDS, N3_STANDS, fault)))
-    sentence = 'The handover at 1.000 s failed: n3 did not take over after the command "stand".'
+    sentence = 'The leadership transfer at 1.000 s failed: n3 did not become leader after the command "stand".'
     assert summary.reasons == ([sentence] if has_failed else [])
 
 

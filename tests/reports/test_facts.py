@@ -45,11 +45,14 @@ def check_every_line(folder):
         files.check_leaders(time, re.findall(r"(\w+) \(leader\)", matching[0][1]))
 
     for time, text in lines:
-        outage = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))? are (?:served again|not served for (.+) s)'
-        if match := re.fullmatch(outage, text):
+        clients = r'(?:clients|"(.+)" operations)(?: (?:of|at) (.+))?'
+        if match := re.fullmatch(f"the outage ends for {clients}", text):
+            f, nodes = match.groups()
+            files.check_outage(time, f, nodes and re.split(", | and ", nodes), None)
+        elif match := re.fullmatch(f"{clients} see an outage of (.+) s", text):
             f, nodes, length = match.groups()
             files.check_outage(time, f, nodes and re.split(", | and ", nodes), length)
-        elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? are served until (\S+) s', text):
+        elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? succeed until (\S+) s', text):
             percent, f, nodes, until = match.groups()
             files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
         elif match := re.fullmatch("(.+) (exits on its own|starts again)", text):
@@ -60,18 +63,18 @@ def check_every_line(folder):
             rows = [row for row in files.events if row["event"] == "accepted" and row["fields"] == ballot]
             assert set(match[4].split(", ")) <= {row["node"] for row in rows if row["time"] <= time}
             assert len({row["node"] for row in rows if row["time"] < time}) < files.info["quorum"]
-        elif match := re.match(r"(?:(\S+) and (\S+) both|several nodes) believe that they lead", text):
+        elif match := re.match(r"(?:(\S+) and (\S+) both|several nodes) claim to be leader", text):
             files.check_leaders(time, filter(None, match.groups()))
         elif match := re.match(r"clients make (?:at least )?(\d+) writes? that (is|are) later lost", text):
             files.check_lost_writes(time, int(match[1]))
         elif match := re.match(r"(\S+) (?:is|was not) (?:added|removed): (?:the members are (.+))?", text):
             check_change_of_members(files, time, *match.groups())
         else:
-            node = text.removesuffix(" discards writes and adopts the data of another node")
+            node = text.removesuffix(" discards writes and resyncs from another node")
             assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]
     outages = json.loads((folder / "metrics.json").read_text()).get("downtime", {"values": []})["values"]
     longest_s = max((value["value"] for value in outages if not value["node"]), default=0)
-    assert longest_s < 0.1 or any(re.search(" not served|served until", text) for _, text in facts)
+    assert longest_s < 0.1 or any(re.search("see an outage|succeed until", text) for _, text in facts)
     return [text for _, text in facts]
 
 
@@ -126,11 +129,11 @@ def test_leader_crash_lists_successor_and_outage(store):
     builder.fault(1000, 2000, "crash", targets=["n2"]).event(1000, "n2", "killed", role="runner", incarnation=0)
     builder.event(1120, "n1", "became_leader", term=2)
     assert lines_of(store(builder, PASS)) == [
-        "1 n2 leads (term 1)",
+        "1 n2 becomes leader (term 1)",
         "1000 n2 (leader) crashes",
-        "1000 clients are not served for 0.15 s",
-        "1120 n1 leads (term 2)",
-        "1152 clients are served again",
+        "1000 clients see an outage of 0.15 s",
+        "1120 n1 becomes leader (term 2)",
+        "1152 the outage ends for clients",
         "2000 n2 restarts",
     ]
 
@@ -142,9 +145,9 @@ def test_outage_of_one_operation_on_one_side_names_both(store):
         builder.call(at_ms, 2, node="n3")
     assert lines_of(store(builder, PASS)) == [
         "1000 a partition isolates n3",
-        '1000 "write" operations at n3 are not served for 1.00 s',
+        '1000 "write" operations at n3 see an outage of 1.00 s',
         "2000 the partition heals",
-        '2002 "write" operations at n3 are served again',
+        '2002 the outage ends for "write" operations at n3',
     ]
 
 
@@ -172,7 +175,7 @@ def test_chance_streaks_are_told_as_one_degraded_period(store, seed):
     failing = set(random.Random(seed).sample(range(1000, 2500, 20), 45))  # Of 75.
     assert lines_of(store(degraded(failing.__contains__), PASS)) == [
         "1000 n1 crashes",
-        "1000 40 % of operations are served until 2.500 s",
+        "1000 40 % of operations succeed until 2.500 s",
         "2500 n1 restarts",
     ]
 
@@ -182,21 +185,21 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
     for at_ms in range(1000, 2000, 100):
         builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
     run = store(builder, PASS)
-    assert "1000 50 % of operations are served until 2.000 s" in lines_of(run)
+    assert "1000 50 % of operations succeed until 2.000 s" in lines_of(run)
     assert summary_of(run).metrics[0].value.startswith("10 % of the clients' time")
 
 
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
     builder = degraded(lambda at_ms: 1000 <= at_ms < 1500 or (1500 <= at_ms < 2500 and at_ms % 100 == 60))
     assert lines_of(store(builder, PASS))[1:3] == [
-        "1000 clients are not served for 0.50 s",
-        "1502 79 % of operations are served until 2.500 s",
+        "1000 clients see an outage of 0.50 s",
+        "1502 79 % of operations succeed until 2.500 s",
     ]
 
 
 def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
     builder = degraded(lambda at_ms: 2480 <= at_ms < 2900 or (1000 <= at_ms < 2480 and at_ms % 100 == 20))
-    assert "2480 clients are not served for 0.42 s" in lines_of(store(builder, PASS))
+    assert "2480 clients see an outage of 0.42 s" in lines_of(store(builder, PASS))
 
 
 def test_node_restarts_only_after_its_last_crash(store):
@@ -228,7 +231,7 @@ def test_link_fault_is_described_by_its_settings(store, kind, keys, expected):
 )
 def test_repair_is_shown_as_ours(store, kind, text):
     builder = RunBuilder().fault(1000, 8000, kind, targets=["n1"], is_cut_short=True)
-    assert lines_of(store(builder, PASS))[1] == f"8000 chaosctl {text} (duration is over)"
+    assert lines_of(store(builder, PASS))[1] == f"8000 chaosctl {text} (duration elapsed)"
 
 
 def test_fault_without_effect_is_marked(store):
@@ -240,7 +243,7 @@ def test_fault_without_effect_is_marked(store):
 def test_unreachable_leader_needs_later_confirmation(store, answer, had_two_leaders):
     builder = RunBuilder().event(1, "n3", "became_leader", term=1).event(1100, "n3", "leader_silent", term=1)
     run = store(builder.event(1220, "n1", "became_leader", term=2).event(2010, "n3", answer, term=1), PASS)
-    assert ("1100 n3 no longer answers whether it leads" in lines_of(run)) != had_two_leaders
+    assert ("1100 n3 stops responding to leader polls" in lines_of(run)) != had_two_leaders
     assert any(row.value for row in run.metrics["dual-leader-time"].values) == had_two_leaders
 
 
@@ -262,7 +265,7 @@ def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
     for text, limit in limits.items():
         shown = len(re.findall("n1 (crashes|restarts)", text))
         assert 0 < shown < limit
-        assert f"{600 - shown} more facts: chaosctl report --all " in text
+        assert f"{600 - shown} more events: chaosctl report --all " in text
     assert printed(full.render, show_all=True).count("n1 restarts") == 300
 
 
@@ -290,6 +293,6 @@ def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simul
         workload = {{ clients = 3, timeout = "500ms", pinned = true }}
         faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "1s" }}]
     """)
-    [fact] = [fact for fact in facts_of(run) if "not served" in fact.text]
-    assert re.fullmatch(r"clients of n3 are not served for 1\.\d+ s", fact.text)
+    [fact] = [fact for fact in facts_of(run) if "see an outage" in fact.text]
+    assert re.fullmatch(r"clients of n3 see an outage of 1\.\d+ s", fact.text)
     assert fact.time_ns == pytest.approx(1000 * MS, abs=20 * MS)

@@ -78,10 +78,10 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
 @pytest.mark.parametrize("options", [(), ("--markdown",), ("--html",)])
 def test_shares_of_served_operations_are_left_to_the_long_report(store, options):
     folder = store(plan(), blaming_the_restart()).folder
-    assert "are served until" in CliRunner().invoke(app, ["report", "--all", str(folder)]).stdout
+    assert "succeed until" in CliRunner().invoke(app, ["report", "--all", str(folder)]).stdout
     text = CliRunner().invoke(app, ["report", *options, str(folder)]).stdout
     text = (folder / "report.html").read_text() if "--html" in options else text
-    assert "are served until" not in text
+    assert "succeed until" not in text
     assert text.count("23 ok, 15 failed") == 1
     assert ("n2 restarts" if options else "● restart") in text
 
@@ -126,8 +126,8 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     for at_ms in range(0, 6000, 100):
         builder.call(at_ms, 5, "fail:crash" if 1000 <= at_ms <= 2500 else "ok", value=[0, None])
     assert [entry.cells[2:] for entry in fault_timeline_of(store(builder, PASS)).shown] == [
-        ("down 1.60 s; 14 ok, 16 failed", "14 of 20 served"),
-        ("20 ok", "10 of 10 served"),
+        ("down 1.60 s; 14 ok, 16 failed", "14 of 20 succeeded"),
+        ("20 ok", "10 of 10 succeeded"),
     ]
 
 

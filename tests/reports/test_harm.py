@@ -76,7 +76,7 @@ def test_lost_writes_come_before_the_stale_read(judged):
     run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
     summary = summary_of(run)
     assert summary.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
-    assert summary.reasons[1].endswith("The damage appeared after split.")
+    assert summary.reasons[1].endswith("The anomaly appeared after split.")
     assert "1 acknowledged write lost" in summary.consistency.value
     assert summary.fault.value.startswith("split: ")
     assert summary.rows[0].value in page.render(run)
@@ -168,10 +168,10 @@ def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, pro
 @pytest.mark.parametrize(
     ("changes", "held_syncs", "cause", "is_design"),
     [
-        (["emptied", "renamed-back", "restored"], 1, "the directory had no fsync", False),
-        (["removed", "restored"], 1, "the directory had no fsync", False),
-        (["removed", "restored"], 0, "the directory had no fsync", True),
-        (["restored", "emptied"], 1, "the content had no fsync", True),
+        (["emptied", "renamed-back", "restored"], 1, "the directory was not fsynced", False),
+        (["removed", "restored"], 1, "the directory was not fsynced", False),
+        (["removed", "restored"], 0, "the directory was not fsynced", True),
+        (["restored", "emptied"], 1, "the content was not fsynced", True),
         (["removed"], 0, "both the file and its directory", True),
     ],
 )
@@ -213,7 +213,7 @@ def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, a
 
     run = judged(with_faults(builder))
     check = run.verdict.checks["set-full"]
-    assert check.why.endswith(f"The damage appeared {blame}")
+    assert check.why.endswith(f"The anomaly appeared {blame}")
     assert any("was killed" in evidence.text for evidence in check.evidence) == ("crash" in blame)
     assert [word for word in ("no-durability", "`settle`") if word in reasons(run)] == [advice] * bool(advice)
 
@@ -315,11 +315,11 @@ def test_a_stale_read_does_not_date_a_loss(judged, later):
     run = judged(with_faults(history(service(), f"{STALE_IN_PARTITION}; {later}; {ALL_GONE}")))
     assert answers(run) == ["lost", ["crash-all"], "stale", ["split"]]
     evidence = {each.name: " ".join(each.lines()) for each in explain_checks(run)}
-    assert "n1 answered a read without it at 5.005 s" in evidence["lost-writes"]
-    assert "n2 answered a read without it at 1.305 s" in evidence["stale-reads"]
+    assert "n1 served a read without it at 5.005 s" in evidence["lost-writes"]
+    assert "n2 served a read without it at 1.305 s" in evidence["stale-reads"]
 
 
 def test_a_loss_that_no_read_can_date_has_candidates(judged):
     run = judged(with_faults(history(service(), "100 n1 w1; 200 n2 r1; end n1 r; end n2 r")))
     assert answers(run)[-1] == ["split", "crash-all"]
-    assert summary_of(run).fault.note == "came before; cause not proven"
+    assert summary_of(run).fault.note == "preceded it; cause not proven"

@@ -65,7 +65,7 @@ def test_only_checks_that_cite_the_same_incident_share_an_entry(store):
     ("verdict", "ending"),
     [
         (None, "the run ended without a verdict"),
-        ({"verdict": "unknown"}, "the run proved neither a pass nor a failure"),
+        ({"verdict": "unknown"}, "the run was inconclusive"),
         ({"verdict": "pass", "checks": {"a": {"result": "pass"}, "b": {"result": "pass"}}}, "all 2 checks passed"),
     ],
 )
@@ -87,7 +87,7 @@ def test_every_kind_of_fault_can_be_told_in_the_past_tense(kind):
     [
         ("n1 n1 n1 n1", 0, "n1 crashed 4 times,"),
         ("n1 n1 n1 n1", 1, "Amid other faults (loss), n1 crashed 4 times,"),
-        ("n1 n2 n1 n2", 0, "4 faults hit the system (crash; the whole run had 5),"),
+        ("n1 n2 n1 n2", 0, "4 faults were injected (crash; the whole run had 5),"),
         ("n1 n2 n1 n2", 1, "5 faults were injected (crash, loss),"),
     ],
 )

@@ -208,7 +208,7 @@ def test_likely_causes_are_named(store):
 
 @pytest.mark.parametrize(
     ("service", "cause"),
-    [("seq-kv", "Nodes read from seq-kv, which may return old values."), ("lin-kv", "Clients waited 5.0 s")],
+    [("seq-kv", "Nodes read from seq-kv, which may return stale values."), ("lin-kv", "Clients waited 5.0 s")],
 )
 def test_stale_final_read_is_explained(store, service, cause):
     builder = RunBuilder(pattern="")
@@ -233,14 +233,14 @@ def test_broadcast_shows_stable_latency(store):
     ("results", "answer", "mark"),
     [
         ({"conservation": "pass"}, "no money or goods lost or created", ""),
-        ({"conservation": "fail", "no-overdraft": "pass"}, "a rule of the protocol was broken", "fail"),
-        ({"adoption": "fail", "agreement": "unknown"}, "a rule of the protocol was broken", "fail"),
+        ({"conservation": "fail", "no-overdraft": "pass"}, "a protocol invariant was violated", "fail"),
+        ({"adoption": "fail", "agreement": "unknown"}, "a protocol invariant was violated", "fail"),
         (
             {"adoption": "fail", "agreement": "pass"},
-            "a rule of the protocol was broken, but no data was damaged",
+            "a protocol invariant was violated, but the data is intact",
             "fail",
         ),
-        ({"own-invariant": "fail", "agreement": "pass"}, "an invariant was broken", "fail"),
+        ({"own-invariant": "fail", "agreement": "pass"}, "an invariant was violated", "fail"),
         ({"conservation": "unknown", "no-overdraft": "pass"}, "not proven", "unknown"),
         ({"mine.py": "pass"}, "no violation", ""),
         ({}, "not checked", ""),

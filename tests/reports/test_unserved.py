@@ -107,7 +107,7 @@ def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
 @pytest.mark.thorough
 def test_a_value_from_the_file_is_no_default(simulated):
     run = simulated(SLOW_LEADER.replace("options = {", 'options = { request_timeout = "350ms",'))
-    assert main_reason(run).startswith("gave up after `request_timeout`, 350 ms:")
+    assert main_reason(run).startswith("timed out after `request_timeout`, 350 ms:")
     assert not costly_default(run)
 
 
@@ -120,14 +120,14 @@ def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(s
 @pytest.mark.parametrize(
     ("timer", "words"),
     [
-        (TimerSetting("retry", 0.2), "twice `retry`, 100 ms"),
-        (TimerSetting("retry", 1), "1 s, which follows from `retry`, 100 ms"),
-        (TimerSetting("", 0.2), 'a node\'s timeout: "silent"'),
+        (TimerSetting("retry", 0.2), "after twice `retry`, 100 ms"),
+        (TimerSetting("retry", 1), "after 1 s, derived from `retry`, 100 ms"),
+        (TimerSetting("", 0.2), 'inside a node: "silent"'),
     ],
 )
 def test_a_wait_that_differs_from_its_option_is_told(store, timer, words):
     run = store(failing(RunBuilder(options={"retry": 0.1}), "silent", timer=timer))
-    assert main_reason(run).startswith(f"gave up after {words}")
+    assert main_reason(run).startswith(f"timed out {words}")
 
 
 def test_each_ending_has_its_reason(store):
@@ -136,12 +136,12 @@ def test_each_ending_has_its_reason(store):
     builder.call(500, 5, "info:connection-broken").call(600, 5, "info:crash").call(700, 5, "fail:abort", refused=True)
     builder.call(9000, 5, "info:crash")  # Availability leaves out the grace period.
     [table] = unserved_tables(store(builder))
-    assert table.title == "Unserved: 6, or 75.0 % of all operations"
+    assert table.title == "Failed or late: 6, or 75.0 % of all operations"
     assert table.rows == [
-        ("2", "25.0 %", "got no connection to a node"),
-        ("2", "25.0 %", "got no answer within `workload.timeout`, 1 s, a default"),
-        ("1", "12.5 %", "lost the connection before the answer"),
-        ("1", "12.5 %", 'ended in the error "crash"'),
+        ("2", "25.0 %", "could not connect to a node"),
+        ("2", "25.0 %", "got no response within `workload.timeout`, 1 s, a default"),
+        ("1", "12.5 %", "lost the connection before the response"),
+        ("1", "12.5 %", 'returned the error "crash"'),
     ]
 
 
@@ -149,7 +149,7 @@ def test_without_a_rate_one_hang_outweighs_quick_refusals(store):
     """The hang spans the start of a fault, where availability splits it in two."""
     builder = failing(RunBuilder(is_closed_loop=True), *["no"] * 10, took_ms=25).fault(1000, 1200)
     run = store(builder.call(500, 1000, "info:net-timeout"))
-    assert main_reason(run).startswith("got no answer within")
+    assert main_reason(run).startswith("got no response within")
     shares = [reason.share for reason in unserved_reasons(run.recording, "all")]
     assert sum(shares) == pytest.approx(1 - run.metrics.find("availability").value)
 

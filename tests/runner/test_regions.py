@@ -232,7 +232,7 @@ def test_every_pattern_passes_on_five_regions_with_its_defaults(simulate, patter
 def test_two_phase_commit_holds_its_locks_too_long_for_the_default_rate_and_passes_with_the_advised_one(simulate):
     pattern = 'system.pattern="two-phase-commit"'
     run = simulate(FIVE_REGIONS, overrides=[pattern])
-    assert (run.verdict, "got no lock" in run.why) == ("unknown", True), run.why
+    assert (run.verdict, "failed to acquire a lock" in run.why) == ("unknown", True), run.why
 
     advised = simulate(FIVE_REGIONS, overrides=[pattern, re.search(r"Set (workload.rate = \d+(\.\d+)?)", run.why)[1]])
     assert advised.verdict == "pass", advised.why

@@ -104,7 +104,7 @@ def test_insignificant_change_is_reported():
         make_baseline(failover_time__all=before), make_baseline(failover_time__all=now), tolerance=None
     )
     text = render(BaselineComparison(experiment="x", file="x", worse=0, changes=changes), symbols_for("utf-8"))
-    assert "Chance explains this: the seeds of the baseline gave 5 s to 24 s" in text
+    assert "This is within noise: the seeds of the baseline gave 5 s to 24 s" in text
 
 
 @pytest.mark.parametrize(("missing", "worse"), [(8, False), (SEED_COUNT, True)])

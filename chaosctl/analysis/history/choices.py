@@ -40,8 +40,8 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
 def advice_for_open_decision(row: FaultRow) -> str:
     """Return how to aim a fault that began too late at the decision, without a full stop."""
     if row.fault.when or row.fault.after:  # Its start may move with the proposals.
-        return "To aim at one, start the fault at a fixed time, and set workload.options.start to that time"
-    return f'To aim at one, set workload.options.start = "{row.time / NS_PER_S:g}s"'
+        return "To disrupt consensus, give the fault a fixed time, and set workload.options.start to that time"
+    return f'To disrupt consensus, set workload.options.start = "{row.time / NS_PER_S:g}s"'
 
 
 def was_chosen_before(recording: Recording, time_ns: int) -> bool:

@@ -89,11 +89,11 @@ def _why_not_committed(recording: Recording, command: FaultRow, node: str, until
     The clause gives the last reason that a leader reported. It also says if the node that got the command crashed,
     because that node keeps repeating the command, which is lost in a crash.
     """
-    why = "no leader heard of it"
+    why = "no leader received the command"
     for stall in events_of(recording, ChangeStalled):
         if stall.subject == node and command.time <= stall.time < until_ns:
             why = stall.why
     for crash in events_of(recording, Exited):
         if crash.node in command.targets and command.time <= crash.time < until_ns:
-            return f"{why}, and then {crash.node} crashed, which had got the command"
+            return f"{why}, and then {crash.node}, which had accepted the command, crashed"
     return why

@@ -104,14 +104,14 @@ def _apply(holder: Any, edit: Edit) -> None:
 
 
 def _damaged(row: EventRow) -> BadInput:
-    return BadInput(printable(f"The recorded variables of {row.node} are damaged at the event {row.id}."))
+    return BadInput(printable(f"The recorded variables of {row.node} are corrupt at event {row.id}."))
 
 
 # Words.
 
 
 def change_words(change: VariablesChanged) -> str:
-    """Return printable words such as "log is cut from 3 items to 1, view = 2"; "" if there is nothing to say."""
+    """Return printable words such as "log is truncated from 3 items to 1, view = 2"; "" if there is nothing to say."""
     if change.too_large:
         return printable(f"{change.too_large} is too large to record")
     edits = sorted(change.edits, key=lambda edit: not edit.removed)  # A loss must not be among those left out.
@@ -150,7 +150,7 @@ def _edit_words(edit: Edit) -> str:
     clauses = []
     if edit.removed and edit.is_at_end:
         length = (edit.start or 0) + edit.removed
-        clauses.append(f"is cut from {length} {plural(length, 'item')} to {edit.start}")
+        clauses.append(f"is truncated from {length} {plural(length, 'item')} to {edit.start}")
     elif edit.removed:
         clauses.append(f"loses {edit.removed} {plural(edit.removed, 'item')} at [{edit.start}]")
     if edit.value:

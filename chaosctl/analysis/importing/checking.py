@@ -103,7 +103,9 @@ def _confirmed_in_time_order(
 ) -> dict[str, CheckResult]:
     """Run the same checks on the rows sorted by time. A result that they do not confirm becomes unknown."""
     if not imported.sorted_by_time:
-        why = "Sorted by time, the rows are no valid history. Correct the times, or remove them if the order is right."
+        why = (
+            "Sorted by time, the rows are not a valid history. Correct the times, or remove them if the order is right."
+        )
         return dict.fromkeys(results, untested(why))
     recording = replace(imported.recording, operations=imported.sorted_by_time)
     history = prepare_history(path, replace(imported, recording=recording, notes=[]), options)

@@ -160,7 +160,7 @@ EXPECTED_VALUES = {
     **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
     **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
     **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
-    "counter": "whole numbers",
+    "counter": "integers",
     "kv": "text",
     "bank": "transfer {from, to, amount} and read {account: balance}",
     "kafka": "Maelstrom's form of keys, offsets and messages",

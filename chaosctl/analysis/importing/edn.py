@@ -187,7 +187,7 @@ def _parse_string(token: _Token) -> str:
         # As in Java, a character such as an emoji is escaped as two halves. A round trip through UTF-16 joins them.
         return text if text.isascii() else text.encode("utf-16", "surrogatepass").decode("utf-16")
     except UnicodeDecodeError as error:
-        raise EdnError("a string contains half a character (a lone surrogate)", token.position) from error
+        raise EdnError("a string contains invalid Unicode (a lone surrogate)", token.position) from error
 
 
 def _unescape(escape: re.Match[str], token: _Token) -> str:

@@ -193,7 +193,7 @@ def _read_text(path: Path) -> str:
     except (OSError, EOFError) as error:
         raise cannot_read(path, error) from error
     except zlib.error as error:
-        raise BadInput(f"{path}: the gzip data is damaged ({error}).") from error
+        raise BadInput(f"{path}: the gzip data is corrupt ({error}).") from error
     except UnicodeDecodeError as error:
         line = error.object[: error.start].count(b"\n") + 1
         raise invalid_file_error(path, "not a text file in UTF-8.", line=line) from error
@@ -258,12 +258,12 @@ def _json_entries_in_any_layout(file: _HistoryFile) -> Iterator[NumberedEntry]:
         if _is_too_deep(source, entry):
             file.add_error(line, TOO_DEEP_MESSAGE)
         elif "\\ud" in source.lower() and not _is_valid_unicode(entry):  # Each escaped surrogate starts with \ud.
-            file.add_error(line, "a string contains half a character (a lone surrogate).")
+            file.add_error(line, "a string contains invalid Unicode (a lone surrogate).")
         yield line, entry
         position = _skip_separator(text, position)
 
     if text.lstrip().startswith("[") and not text.rstrip().endswith("]"):
-        file.add_error(line, 'the list is never closed. If the file is whole, add "]".')
+        file.add_error(line, 'the list is never closed. If the file is complete, add "]".')
 
 
 def _skip_separator(text: str, position: int) -> int:

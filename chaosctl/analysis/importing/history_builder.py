@@ -179,7 +179,7 @@ class _Builder:
         if candidates:
             self._add_error(row.line, f"row has no process, and could complete any of {len(candidates)} operations.")
         else:
-            self._add_error(row.line, "row has no process, and no started operation fits it.")
+            self._add_error(row.line, "row has no process, and no pending invocation matches it.")
         return None
 
     def _add_operation(self, row: RawRow, process: int, f: str) -> Operation:

@@ -35,7 +35,7 @@ class BusyShare:
 
 
 class QueueLength:
-    """Most messages that one node had received and not yet handled. `cpu.queue` limits it."""
+    """Peak number of messages that one node had received and not yet handled. `cpu.queue` limits it."""
 
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"
@@ -51,7 +51,7 @@ class OverloadTime:
 
     A node is overloaded while any of these is true:
 
-    - It is busy all the time, and requests fail.
+    - It is saturated, and requests fail.
     - Its queue overflows.
     - A message waits in its queue for a whole client timeout.
 

@@ -67,11 +67,11 @@ class LostWrites:
     - No final read returns A or a successor of A, here B. So C has won the conflict.
     - Clients could tell, because a stale read returned or missed A or B.
 
-    B is judged in the same way, so one key can lose many writes.
+    B is evaluated in the same way, so one key can lose many writes.
 
     If the system has exactly one leader during the final reads, a write that the leader's final read shows is not lost.
     If another node lacks that write, reports call it *missing on* that node, and its check still fails. With several
-    leaders or none, no copy outranks the others, so one final read that misses a write makes it lost.
+    leaders or none, no replica is authoritative, so one final read that misses a write makes it lost.
 
     The count is a lower bound if a node responded to no final read, if a counter is wrong, or if a value that reads had
     missed was later overwritten. Use a set to see every loss.

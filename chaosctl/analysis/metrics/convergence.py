@@ -43,7 +43,7 @@ class ConvergenceTime:
 
     If a write is acknowledged at 2 s and the last read that misses it begins at 2.4 s, the value is 0.4 s. The write
     may have arrived later than that: until every node was read again, or until all replicas reported the same version
-    (event `stored`). So the truth lies within `extra.bounds`, and a threshold between them is `unknown`. More reads of
+    (event `stored`). So the true value is in `extra.bounds`, and a threshold between them is `unknown`. More reads of
     fewer keys narrow the bounds.
 
     - A store that is checked for linearizability gets exactly 0, if no read missed a write and it reports no versions.

@@ -100,7 +100,7 @@ class DualLeaderTime:
 class LeaderConvergenceTime:
     """Time from the end of a partition until exactly one node considers itself the leader.
 
-    If a partition heals at 4 s with two leaders, and the old one steps down at 4.1 s, the value is 0.1 s.
+    If a partition heals at 4 s with two leaders, and the stale one steps down at 4.1 s, the value is 0.1 s.
 
     - Partitions that overlap, or follow each other without a pause, count as one.
     - The value is a lower bound if there was no single leader before the next partition or the end of the run.
@@ -154,7 +154,7 @@ class FencedWrites:
 
 
 class DamagingWrites:
-    """Writes of old leaders that the resource accepted.
+    """Writes of stale leaders that the resource accepted.
 
     For example, the leader of term 4 wakes from a pause and writes to shared storage after the leader of term 5 did.
     """

@@ -35,10 +35,10 @@ from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
 class DetectTime:
-    """Time from a fault that hit the leader until a node suspects it or starts an election. The longest counts.
+    """Time from a fault on the leader until a node suspects it or starts an election. The longest counts.
 
     If the leader crashes at 1 s and the first election starts at 1.2 s, the value is 0.2 s. Nodes that a partition had
-    already separated from the leader do not count. If no node reacted or took over, the value is a lower bound.
+    already separated from the leader do not count. If no node reacted or was elected, the value is a lower bound.
 
     The pattern `failure-detector` has no leader. There, the time runs from a crash until a monitor suspects the node
     permanently. It is a lower bound if some monitor never did so, although the node stayed down, or was down for longer
@@ -60,17 +60,17 @@ class DetectTime:
 
 
 class FailoverTime:
-    """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
+    """Time from a fault on the leader until a node becomes leader. This may be the same node.
 
     If the leader crashes at 1 s and n2 wins the election at 1.3 s, the value is 0.3 s.
 
     - With several failovers, the longest counts. `extra.each` lists them all.
-    - A fault hits the leader if it targets it, or if it is a partition that leaves it without a majority.
+    - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
     - A fault that the leader survived on its own does not count.
-    - If no node took over, the value is a lower bound.
+    - If there was no failover, the value is a lower bound.
     - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
-      truth then lies within `extra.bounds`, and a threshold between them is `unknown`.
+      true value is then in `extra.bounds`, and a threshold between them is `unknown`.
     """
 
     unit: ClassVar[str] = "s"
@@ -111,7 +111,7 @@ class TasksRepeated:
 
 
 class TasksRecovered:
-    """Entries that a new leader lacked and got back from its workers."""
+    """Entries that a new leader lacked and recovered from its workers."""
 
     unit: ClassVar[str] = "tasks"
     better: ClassVar[Direction] = "lower"

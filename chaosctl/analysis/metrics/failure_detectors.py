@@ -45,7 +45,7 @@ class QueryAccuracy:
     """Fraction of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
 
     A monitor that suspects a running node for 1 s out of 10 s has an accuracy of 90 %. P_A is the literature's name for
-    this share. On average, a mistake lasts (1 - `query-accuracy`) / `mistake-rate` seconds.
+    this ratio. On average, a mistake lasts (1 - `query-accuracy`) / `mistake-rate` seconds.
     """
 
     unit: ClassVar[str] = "share"

@@ -103,7 +103,7 @@ class AbortRate:
     - `participant-timeout`: a participant did not vote or respond in time.
     - `participant-error`: a participant's database reported an error.
     - `broker-unavailable`: the message broker was unavailable.
-    - `check-back`: the broker asked for the outcome before the local transaction had ended.
+    - `check-back`: the broker queried the outcome before the local transaction had ended.
     - `coordinator-recovery`: the coordinator crashed before it had decided (presumed abort).
     - `heuristic-decision`: an operator forced the abort.
     """
@@ -148,7 +148,7 @@ class Redeliveries:
 
 
 class DuplicatesAbsorbed:
-    """Repeated messages and steps that were recognised and had no effect.
+    """Duplicate messages and steps that were detected and had no effect.
 
     These are messages of an outbox or broker, prepares and commits, Try, Confirm and Cancel, and steps and
     compensations. Aborts of two-phase commit do not count, because nodes do not record them.

@@ -77,7 +77,7 @@ def describe_misses(by_seed: Sequence[MissedStep | None]) -> str:
     count = sum(missed.fault == first.fault for missed in misses)
     return (
         f"{first.fault} {CAUGHT_NONE} in {count} of {len(by_seed)} {plural(len(by_seed), 'seed')}, "
-        f"where {first.metric} understates its cost. To aim it there, {first.advice}."
+        f"where {first.metric} understates its cost. To target that step, {first.advice}."
     )
 
 

@@ -125,7 +125,7 @@ def advice_for_more_operations(recording: Recording, f: str | None = None) -> st
     if not answer_count and (advice := advice_on_failures(recording, calls)):
         return advice
     if answer_count >= ENOUGH_OPERATIONS and f is None:
-        return "A longer run will not help: change workload.options or the faults, or do without this check."
+        return "A longer run will not help: change workload.options or the faults, or remove this check."
 
     # Aim for twice the need, because clients choose operations at random.
     factor = max(EXTENSION_FACTOR, 2 * ENOUGH_OPERATIONS / len(calls))
@@ -164,7 +164,7 @@ def timeout_advice(recording: Recording) -> str:
     if overloads := overloads_of(recording):
         return f"{overloads[0].node} was overloaded. {capacity_advice(recording)}"
     timeout_s = max(SLOW_SYSTEM_HEADROOM * recording.info.timeout, CLIENT_TIMEOUT_S)
-    return f'If answers take longer, set workload.timeout = "{timeout_s:g}s".'
+    return f'If responses take longer, set workload.timeout = "{timeout_s:g}s".'
 
 
 def longer_recovery_advice(timeout_ns: int) -> str:
@@ -191,20 +191,20 @@ def load_key(recording: Recording) -> str:
 
 def error_text(call: Call) -> str:
     """Describe a failed operation, such as "read through n1: net-timeout"."""
-    parts = call.last.error or ["no answer"]
+    parts = call.last.error or ["no response"]
     error = ": ".join(str(part) for part in parts if part)
     return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
 
 
 def unmatched_answers_clause(recording: Recording) -> str:
-    """Return a clause to append to a reason, such as ": 3 answers matched no request, ...", or "" if all matched."""
+    """Return a clause to append to a reason, such as ": 3 responses matched no request, ...", or "" if all matched."""
     unmatched = events_of(recording, NeverAsked)
     if not unmatched:
         return ""
     # The message log has a row for each such answer. If the run kept no log, we count the events instead.
     count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
     first = unmatched[0]
-    return f": {count} answers matched no request, first from {first.node}: {first.line}"
+    return f": {count} responses matched no request, first from {first.node}: {first.line}"
 
 
 def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:

@@ -40,13 +40,13 @@ def with_blamed_fault(result: CheckResult, recording: Recording) -> CheckResult:
         wrong_ns = damage_seen_ns(result, recording)
         fault = None if wrong_ns is None else last_fault_before(wrong_ns, recording)
         if wrong_ns is not None and fault is None and Phases.of(recording).faults:
-            return replace(result, why=f"{result.why} The damage appeared before any fault.")
+            return replace(result, why=f"{result.why} The anomaly appeared before any fault.")
     if fault is None:
         return result
     first, *others = result.evidence
     return replace(
         result,
-        why=f"{result.why} The damage appeared after {describe_blamed(fault, recording)}.",
+        why=f"{result.why} The anomaly appeared after {describe_blamed(fault, recording)}.",
         evidence=[replace(first, faults=(fault.row.occurrence,)), *others],
     )
 

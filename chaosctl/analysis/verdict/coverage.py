@@ -191,7 +191,7 @@ def _why_no_request_met_a_fault(recording: Recording) -> Iterator[CoverageGap]:
             return
     alternative = ", or use `chaosctl explore`" if events_of(recording, ScenarioLearned) else ""
     advice = f"Raise {load_key(recording)}{alternative}."
-    yield CoverageGap("idle-during-faults", "No request was under way during any fault.", advice)
+    yield CoverageGap("idle-during-faults", "No request was in flight during any fault.", advice)
 
 
 def _why_never_succeeded(recording: Recording) -> Iterator[CoverageGap]:
@@ -221,7 +221,7 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
         return advice_for_more_operations(recording, f)
     if error in NO_REPLY_ERRORS:
         return advice_on_failures(recording, tries)
-    return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
+    return f"Fix {f}, or exclude it in workload.options (chaosctl test: --without {f})."
 
 
 # Runs that did not go as planned.
@@ -247,7 +247,7 @@ def _describe_bugs_in_chaosctl(recording: Recording) -> Iterator[str]:
             exits_by_bug[event.bug].append(event)
     for bug, (first, *later_exits) in exits_by_bug.items():
         repeats = f" and {len(later_exits)} more times" if later_exits else ""
-        yield f"A bug in chaosctl ended {first.node} {at_time(first.time)}{repeats}: {bug}"
+        yield f"A bug in chaosctl terminated {first.node} {at_time(first.time)}{repeats}: {bug}"
 
 
 def _describe_node_problems(recording: Recording) -> Iterator[CoverageGap]:
@@ -263,7 +263,7 @@ def _describe_node_problems(recording: Recording) -> Iterator[CoverageGap]:
     for event in _first_per_node(recording, NoInitOk):
         # A restarted node gets more time to answer. If it never does, the check `progress` fails.
         if event.incarnation == 0:
-            yield describe(event, "it did not answer init", "Answer with init_ok, and flush stdout.")
+            yield describe(event, "it did not respond to init", "Respond with init_ok, and flush stdout.")
 
 
 def _first_per_node(recording: Recording, problem: type[Problem]) -> list[Problem]:

@@ -21,10 +21,10 @@ from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.row import FaultRow, MissedStart
 
 MISSED_CALLS = {
-    "slow": "chaosctl saw no sync of its target meanwhile, and cannot see those through io_submit or io_uring. "
-    "If it uses neither, let the fault last longer, send writes, or check that the program syncs its data",
-    "fsync-error": "chaosctl saw no sync in {data} meanwhile, and cannot see those through io_submit or io_uring. "
-    "If its target uses neither, let the fault last longer, send writes, or check that it syncs its data there",
+    "slow": "chaosctl saw no fsync by its target meanwhile, and cannot see those through io_submit or io_uring. "
+    "If it uses neither, let the fault last longer, send writes, or check that the program fsyncs its data",
+    "fsync-error": "chaosctl saw no fsync in {data} meanwhile, and cannot see those through io_submit or io_uring. "
+    "If its target uses neither, let the fault last longer, send writes, or check that it fsyncs its data there",
     "full": "chaosctl saw no write in {data} meanwhile, and cannot see those through mmap, io_submit or io_uring. "
     "If its target uses none of these, let the fault last longer, send writes, or check that it keeps its data there",
 }
@@ -80,7 +80,7 @@ def _tried_faults(recording: Recording) -> dict[str, _FaultHistory]:
 
 def _describe_missed_start(recording: Recording, history: _FaultHistory) -> str:
     """Return why a fault never started, with advice unless the run was cut short."""
-    missed = history.missed_starts[0] if history.missed_starts else MissedStart("its time did not come")
+    missed = history.missed_starts[0] if history.missed_starts else MissedStart("its start time was never reached")
     text = f'Fault "{history.name}" did not start: {missed.why}.'
     if not recording.complete:
         return text
@@ -107,7 +107,7 @@ def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
     start_ns = history.starts[0].time
     if was_chosen_before(recording, start_ns):
         aim = advice_for_open_decision(history.starts[0])
-        return f"it met no open decision, because the value was chosen before it began. {aim}"
+        return f"it began after consensus, when the value was already chosen. {aim}"
     if advice := history.last_row.why or history.fault.advice_for_effect():
         return f"it affected no node and no message. {advice}"
     sent_count = sum(start_ns <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
@@ -127,7 +127,7 @@ def _why_no_damage(recording: Recording, history: _FaultHistory) -> str:
         return ""
     spared = next((event for event in events_of(recording, NoFileDamaged) if event.occurrence in occurrences), None)
     if spared is None:
-        return ", because its node did not start again"
+        return ", because its node did not restart"
     if spared.reason == "no-minority":
         return (
             f": with {spared.node}, more than a minority of the nodes would have been damaged in this run. "

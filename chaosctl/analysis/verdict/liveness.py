@@ -135,11 +135,11 @@ def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
     if is_backlog_draining(recording, time_ns):
         return f"The system was overloaded, and its backlog was still draining. Reduce {load_key(recording)}."
     if recording.info.load.default_rate and describe_backlog(recording):
-        return "The default rate had built up a queue, so this may only be late. Set a lower workload.rate."
+        return "The default rate had built up a queue, so this may only be a delay. Set a lower workload.rate."
     spans = saturated_spans(recording)
     if not overlapping_spans(spans, (time_ns - RECENT_SATURATION_NS, time_ns)):
         return None
-    return f"A node was still busy all the time, so this may only be late. {capacity_advice(recording)}"
+    return f"A node was still saturated, so this may only be a delay. {capacity_advice(recording)}"
 
 
 def _time_limits(recording: Recording, finding: Overdue, checked_at_ns: int) -> list[_TimeLimit]:

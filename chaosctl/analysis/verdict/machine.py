@@ -156,7 +156,7 @@ def _describe_missed_rate(recording: Recording) -> str | None:
     """Describe how late chaosctl sent operations, with advice. Return None if it kept the rate."""
     for event in events_of(recording, RateNotKept):
         return (
-            f"chaosctl could not keep the rate: {event.late} of {event.due} operations were late, "
+            f"chaosctl could not sustain the rate: {event.late} of {event.due} operations were late, "
             f"by up to {event.lag_ns / NS_PER_MS:.0f} ms. Reduce workload.rate, or stop other programs."
         )
     return None
@@ -176,4 +176,4 @@ def _busy_text(recording: Recording, symptom: str) -> str:
 
 def _advice(recording: Recording, without_slowdown: str) -> str:
     factor = slowdown_advised(recording)
-    return f"Repeat with `chaosctl run --slowdown {factor:g}`." if factor else without_slowdown
+    return f"Rerun with `chaosctl run --slowdown {factor:g}`." if factor else without_slowdown

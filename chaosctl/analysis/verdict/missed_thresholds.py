@@ -1,8 +1,8 @@
 """Explains a missed threshold by the operations that missed it: whose they were, whom they asked, when, and the error.
 
-    40 of 200 operations got no answer in time, only at clients of n2.
-    38 timed out: clients of n2 asked n2, which was down, from 1.020 s to 2.920 s.
-    2 failed with "connection-broken": clients of n2 asked n2 at 0.990 s.
+    40 of 200 operations did not succeed in time, only at clients of n2.
+    38 timed out: clients of n2 called n2, which was down, from 1.020 s to 2.920 s.
+    2 failed with "connection-broken": clients of n2 called n2 at 0.990 s.
 
 The most striking event of a run, such as an election, is often not the cause. In this example, operations failed only
 because their clients kept asking a node that was down.
@@ -96,7 +96,7 @@ def _finder_for(threshold: ThresholdResult) -> _Finder | None:
 def _unserved(_threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     samples = demand_of(recording).by_slice.get(selection, [])
     calls = _distinct([sample.call for sample in samples if not sample.is_available(selection)])
-    return _Missed(calls, f"{_share(calls, selection, recording)} got no answer in time")
+    return _Missed(calls, f"{_share(calls, selection, recording)} did not succeed in time")
 
 
 def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:
@@ -111,7 +111,9 @@ def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) ->
     timeouts_and_errors = percentile.counted
     calls = [call for call in _distinct(answers) + timeouts_and_errors if waited_ns(call) > threshold.max * NS_PER_MS]
     claim = f"{_share(calls, selection, recording)} took longer than {threshold.max:g} ms"
-    return _Missed(calls, f"Without a rate, an operation weighs as much as it took. {claim}" if is_weighted else claim)
+    return _Missed(
+        calls, f"Without a rate, each operation is weighted by its duration. {claim}" if is_weighted else claim
+    )
 
 
 def _of_type(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
@@ -190,10 +192,10 @@ def _outcome_text(call: Call, demand: Demand) -> str:
     if result in ("fail", "info", "refused"):
         return f'failed with "{call.error}"' if call.error else "failed"
     if result == "after-fault":
-        return "got an answer only after the fault"
+        return "got a response only after the fault"
     if result == "late":
-        return "got an answer after the timeout"
-    return "got an answer"
+        return "got a response after the timeout"
+    return "got a response"
 
 
 def _describe_group(outcome: str, calls: Sequence[Call], demand: Demand) -> Evidence:
@@ -207,7 +209,7 @@ def _describe_group(outcome: str, calls: Sequence[Call], demand: Demand) -> Evid
     when = at_time(calls[0].due_ns) if first == last else f"from {first} to {last}"
     if calls[0].is_answered:
         outcome += f", in up to {max(call.latency_ns for call in calls) / NS_PER_MS:.0f} ms"
-    verb = "were to ask" if calls[0].error == NOT_SENT else "asked"
+    verb = "would have called" if calls[0].error == NOT_SENT else "called"
     text = f"{len(calls)} {outcome}: clients of {_names(homes)} {verb} {whom} {when}."
     typical = calls[len(calls) // 2]  # The first is often a special case, which the fault caught under way.
     return Evidence(text, operations=(typical.invoked.index,))

@@ -183,7 +183,7 @@ def _is_slowing_down(sample: list[Call]) -> bool:
 def _describe_lock_conflicts(recording: Recording, calm_calls: list[Call]) -> str:
     conflicts = len(calm_calls) - len(without_lock_conflicts(recording, calm_calls))
     if conflicts > max(MIN_CALLS, MAX_CONFLICT_SHARE * len(calm_calls)):
-        return f"Without any fault, {conflicts} of {len(calm_calls)} operations got no lock."
+        return f"Without any fault, {conflicts} of {len(calm_calls)} operations failed to acquire a lock."
     return ""
 
 
@@ -192,7 +192,7 @@ def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
     if len(calls) < MIN_CALLS:
         return None
     unserved = [call for call in calls if not call.is_in_time]
-    summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations were served"
+    summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations succeeded"
     # An unserved operation that has an answer got it after the timeout.
     late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
     if late_count > MAX_LATE_SHARE * len(calls):

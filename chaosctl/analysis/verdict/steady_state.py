@@ -144,7 +144,7 @@ def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator
 
     needs_leader = recording.info.leader_event is not None
     if needs_leader and not any(leader_sets_between(recording, start_ns, fault_ns - 1)):
-        yield f"No node led {when}. {startup_advice}"
+        yield f"There was no leader {when}. {startup_advice}"
 
 
 def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]:
@@ -197,7 +197,7 @@ def _startup_advice(recording: Recording, fault_ns: int) -> str:
     """Advise how to let the system become steady before the first fault."""
     if recording.info.setup.is_stepwise:
         # chaosctl may have chosen the faults itself, so the experiment may have no `at` that the user could raise.
-        return f"Reduce {load_key(recording)}, or let `ready` answer only when the node can serve."
+        return f"Reduce {load_key(recording)}, or let `ready` succeed only when the node can serve requests."
     # Double the time before the fault, wait at least for the first success, and add a second for the window.
     later_s = ceil(max(2 * fault_ns, _startup_end_ns(recording)) / NS_PER_S) + 1
     return f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.'

@@ -104,11 +104,11 @@ def _explain_harms(run: StoredRun) -> list[Explanation]:
                 "evidence",
                 printable(f'{write.node} acknowledged "{request_words(write)}" at {time_text(write.ended_ns)}'),
             ),
-            ("", printable(f"{read.node} answered a read without it at {time_text(read.ended_ns)}")),
+            ("", printable(f"{read.node} served a read without it at {time_text(read.ended_ns)}")),
             ("fault", _list_faults(cause.faults, run)),
         ]
         command = _transcript_command(run, write.invoked.time, read.ended_ns)
-        why = printable(f"In all, {harm.text}. This is the first case after the fault below.")
+        why = printable(f"In total, {harm.text}. This is the first case after the fault below.")
         explanations.append(
             Explanation(str(harm.counted_as), Verdict.FAIL, why, rows, command, CheckResult(Verdict.FAIL))
         )

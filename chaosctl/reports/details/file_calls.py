@@ -1,6 +1,6 @@
 """Tells what a real program was doing with its files when chaosctl crashed it.
 
-    The last file calls of n1: write draft, rename draft to snapshot, KILL (before unlink log).
+    The last file system calls of n1: write draft, rename draft to snapshot, KILL (before unlink log).
 
 This is known if the crash struck at a *point*: the moment just before or after a file call, such as "unlink log:pre".
 A *step* is a group of faults that act together, and after which a stepwise run waits for the system to recover.
@@ -45,7 +45,7 @@ def file_call_sentences(run: StoredRun) -> Iterator[str]:
         if own_passes:
             yield _last_calls_sentence(own_passes[-1], row.fault)
         if row.fault.sole_copy:  # The plan kept the other replicas from repairing what this node lost.
-            yield f"Of the majority that returned first, only {name_nodes(row.targets)} had seen the last writes."
+            yield f"Of the majority that restarted first, only {name_nodes(row.targets)} had seen the last writes."
 
 
 def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
@@ -74,4 +74,4 @@ def _last_calls_sentence(reached: PointReached, crash: Crash) -> str:
     calls = [*reached.file_calls, f"{kill} (before {file_call})" if side == "pre" else kill]
     while len(", ".join(calls)) > MAX_CALLS_CHARS and len(calls) > 2:  # Keep the crash and the call before it.
         del calls[0]
-    return f"The last file calls of {reached.node}{PHASES.get(phase, '')}: {', '.join(calls)}."
+    return f"The last file system calls of {reached.node}{PHASES.get(phase, '')}: {', '.join(calls)}."

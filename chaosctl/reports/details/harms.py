@@ -9,7 +9,7 @@ count is also reported if no check forbids the harm, because the design allows i
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
     convergence failed, 12 reads were stale     "1 of 5 keys still different between replicas", then the stale reads
-    one-vote-a-term failed, and nothing else    "a rule of the protocol was broken, but no data was damaged"
+    one-vote-a-term failed, and nothing else    "a protocol invariant was violated, but the data is intact"
 """
 
 from collections.abc import Sequence
@@ -103,12 +103,12 @@ def _broken_rule_text(run: StoredRun) -> str:
     assert run.verdict is not None, "a check has failed"
     checks = {name: check for name, check in run.verdict.checks.items() if is_about_consistency(check)}
     if not all(describe_check(name) for name, check in checks.items() if check.result is Verdict.FAIL):
-        return "an invariant was broken"  # It is the pattern's own, and may well be about data.
+        return "an invariant was violated"  # It is the pattern's own, and may well be about data.
 
     results_about_data = {check.result for check in checks.values() if check.harm or check.damage}
     if results_about_data == {Verdict.PASS} and run.recording.complete and not _counted_harms(run):
-        return "a rule of the protocol was broken, but no data was damaged"
-    return "a rule of the protocol was broken"
+        return "a protocol invariant was violated, but the data is intact"
+    return "a protocol invariant was violated"
 
 
 def _causes_of(run: StoredRun, harm: FoundHarm) -> Sequence[BlamedFaults]:

@@ -54,7 +54,7 @@ def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = (
 
 def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
     """Return the default checks that do not fit this run, each with the reason, by their title in a report."""
-    why = 'they need terms: if the leader tells its term, add answer = "term" to `leader`'
+    why = 'they need terms: if the leader reports its term, add answer = "term" to `leader`'
     without_terms = {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
     return {"Not checked": without_terms, "Not applicable": skipped_checks(recording)}
 
@@ -64,7 +64,7 @@ def not_tried(recording: Recording) -> dict[str, str]:
     reasons = ineffective_faults(recording) | {event.fault: event.why for event in events_of(recording, NotTried)}
     if steps := events_of(recording, StepEnded):
         # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
-        why = "availability there is that of the other operations"
+        why = "availability then covers only the other operations"
         reasons = {f"{operation} during faults": why for operation in steps[0].held_back} | reasons
     return reasons
 
@@ -75,7 +75,7 @@ def blind_spots(recording: Recording) -> Iterator[str]:
     The sentences may contain control characters, so the caller must pass them through `printable`.
     """
     if events_of(recording, ScenarioLearned):
-        yield "Not checked: the data and effects of the scenario. To find lost or doubled work, use `chaosctl explore`."
+        yield "Not checked: the data and effects of the scenario. `chaosctl explore` finds lost or duplicate work."
     yield from _damage_notes(recording)
     yield from _sync_error_notes(recording)
     yield from (f"Not seen: {traffic.why}" for traffic in events_of(recording, UnlabelledTraffic))
@@ -91,7 +91,7 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         last = lengthened[-1]
         failover_s, length_s = last.failover_ns / NS_PER_S, last.length_ns / NS_PER_S
         why = f"A failover took {failover_s:.1f} s" if failover_s else "No step measures a failover"
-        yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be noticed."
+        yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be detected."
 
 
 def _damage_notes(recording: Recording) -> Iterator[str]:
@@ -141,6 +141,6 @@ def _sync_error_notes(recording: Recording) -> Iterator[str]:
 
     when = " and `at`" if recording.info.setup.is_stepwise else ", before that fault ends"
     yield (
-        f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed sync was ignored. "
+        f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed fsync was ignored. "
         f'Add a crash with disk = "{POWER_CUT}" and the same `target`{when}.'
     )

@@ -75,7 +75,7 @@ class Quotes(NamedTuple):
         if len(self.ranked) < self.total:
             text += f", {len(self.ranked)} of {self.total} unusual lines"
         if self.is_thinned:
-            text += " (a full log dropped some)"
+            text += " (the log was truncated)"
         return f"{text}:"
 
     def in_order(self) -> list[Quote]:

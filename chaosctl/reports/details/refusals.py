@@ -1,6 +1,7 @@
 """Tells which nodes could not serve. Availability hides such nodes if their clients were served by other nodes.
 
-    Some nodes could not serve: n2 refused 45 of 45 operations, n3 2 of 50. Clients moved 46 operations to another node.
+    Some nodes could not serve requests: n2 rejected 45 of 45 operations, n3 2 of 50.
+    Clients retried 46 operations on another node.
 
 A node *refuses* an operation here if it answers that it cannot serve now and has changed nothing. A correct "no", such
 as the answer to a compare-and-set that expected the wrong value, does not count.
@@ -33,13 +34,13 @@ def refusals_note(recording: Recording) -> str:
     if not refused:
         return ""
     (first, first_count), *others = refused.most_common()
-    counts = [f"{first} refused {first_count} of {offered[first]} operations"]
+    counts = [f"{first} rejected {first_count} of {offered[first]} operations"]
     counts += [f"{node} {count} of {offered[node]}" for node, count in others]
     subject = "Some nodes" if others else "One node"
-    note = f"{subject} could not serve: {', '.join(counts)}."
+    note = f"{subject} could not serve requests: {', '.join(counts)}."
     moved_count = sum(1 for call in calls if call.last.refused_by)
     if moved_count:
-        note += f" Clients moved {count_text(moved_count, 'operation')} to another node."
+        note += f" Clients retried {count_text(moved_count, 'operation')} on another node."
     return printable(note)
 
 
@@ -68,9 +69,9 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
         if count >= max(MIN_NOTABLE_COUNT, NOTABLE_SHARE * sent[f]):
             names = ", ".join(sorted({call.invoked.f for call in calls if call.last.status == status}))
             yield printable(
-                f"{count} of {sent[f]} {f} operations ended in status {status}. If that always means that the node"
-                f" cannot serve and has changed nothing, add refused = [{status}] to the request ({names})."
-                " Clients then ask another node."
+                f"{count} of {sent[f]} {f} operations returned status {status}. If that always means that the node"
+                f" is unavailable and has changed nothing, add refused = [{status}] to the request ({names})."
+                " Clients then retry on another node."
             )
             return
 

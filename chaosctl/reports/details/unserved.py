@@ -1,6 +1,6 @@
 """Tells why operations were not served, in tables with a row for each reason.
 
-    142  47.3 %  gave up after `request_timeout`, 400 ms, a default.
+    142  47.3 %  timed out after `request_timeout`, 400 ms, a default.
 
 There is a table for the whole run and a table for the time during faults, because their availabilities count different
 operations. The availability of the whole run leaves out the grace period. The availability during faults also counts an
@@ -30,7 +30,7 @@ MAX_QUOTE_CHARS = 400
 
 MULTIPLES = {1: "", 2: "twice ", 3: "3 times "}
 
-HEADINGS = ("Operations", "Share", "Reason")
+HEADINGS = ("Operations", "Percent", "Reason")
 
 
 class UnservedTable(NamedTuple):
@@ -81,7 +81,9 @@ def unserved_tables(run: StoredRun) -> list[UnservedTable]:
         count = sum(reason.operations for reason in reasons)
         share = _share_text(sum(reason.share for reason in reasons))
         amount = f"{count}, or {share} of {whole}"
-        title = f"Unserved during faults: {amount} then" if phase == FAULTS else f"Unserved: {amount}"
+        title = (
+            f"Failed or late during faults: {amount} in that phase" if phase == FAULTS else f"Failed or late: {amount}"
+        )
         tables.append(UnservedTable(title, rows))
     return tables
 
@@ -110,14 +112,16 @@ def _what_happened(reason: UnservedReason) -> str:
     were = "was" if reason.operations == 1 else "were"
     quote = _quote(reason)
     return {
-        "timer": f"gave up after {_time(reason)}" if reason.option else f"gave up after a node's timeout: {quote}",
-        "client-timeout": f"got no answer within {_time(reason)}",
-        "no-connection": "got no connection to a node",
-        "connection-broken": "lost the connection before the answer",
+        "timer": f"timed out after {_time(reason)}" if reason.option else f"timed out inside a node: {quote}",
+        "client-timeout": f"got no response within {_time(reason)}",
+        "no-connection": "could not connect to a node",
+        "connection-broken": "lost the connection before the response",
         "not-sent": f"{were} not sent: {printable(reason.text, MAX_QUOTE_CHARS)}",
-        "refused": f"{were} refused with errors {quote}" if reason.has_other_texts else f"{were} refused with {quote}",
-        "error": f"ended in errors {quote}" if reason.has_other_texts else f"ended in the error {quote}",
-        "after-fault": "got an answer only after the fault had ended",
+        "refused": f"{were} rejected with errors {quote}"
+        if reason.has_other_texts
+        else f"{were} rejected with {quote}",
+        "error": f"returned errors {quote}" if reason.has_other_texts else f"returned the error {quote}",
+        "after-fault": "got a response only after the fault had ended",
     }[reason.kind]
 
 
@@ -139,7 +143,7 @@ def _time(reason: UnservedReason) -> str:
     for factor, words in MULTIPLES.items():
         if isclose(waited_s, factor * value_s):
             return words + setting
-    return f"{_duration(waited_s)}, which follows from {setting}"
+    return f"{_duration(waited_s)}, derived from {setting}"
 
 
 def _duration(seconds: float) -> str:

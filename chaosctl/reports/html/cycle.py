@@ -92,7 +92,7 @@ def _edge_back(step: CycleStep, bottom: int, cycle_length: int) -> list[str]:
     path = f"M {LEFT} {last_y} H {BACK_EDGE_X} V {first_y} H {LEFT - 8}"
     arrow = _arrow(path, LEFT, first_y, step.kind, is_down=False)
     is_truncated = cycle_length > MAX_TRANSACTIONS
-    label = f"and so on, {cycle_length} transactions in all" if is_truncated else f"and back: {_edge_label(step)}"
+    label = f"and so on, {cycle_length} transactions in total" if is_truncated else f"and back: {_edge_label(step)}"
     return [*arrow, _svg_text(BACK_EDGE_X, bottom + 26, label, colour=EDGE_COLOURS[step.kind])]
 
 
@@ -106,7 +106,7 @@ def _transaction_text(call: Call) -> str:
     client = call.last.client or f"process {call.last.process}"
     text = f"{client}: {micro_ops_text(call.last.value or ())}"
     if call.completed is None:
-        return f"{text} (no answer)"
+        return f"{text} (no response)"
     return text if call.outcome == "ok" else f"{text} ({call.outcome})"
 
 

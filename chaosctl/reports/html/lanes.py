@@ -129,7 +129,7 @@ def picture_of(recording: Recording, contradiction: Counterexample) -> LaneDrawi
         lanes.setdefault(client, []).append(_bar_of(call, contradiction, positions))
 
     return LaneDrawing(
-        title=f"Operations on {contradiction.key}: no order explains the one in red",
+        title=f"Operations on {contradiction.key}: the one in red cannot be linearized",
         lanes=lanes,
         faults=list(_fault_spans(recording, times_ns)),
         times_ns=times_ns,
@@ -146,15 +146,15 @@ def _bar_of(call: Call, contradiction: Counterexample, positions: dict[int, int]
     for number, effect in enumerate(contradiction.order, 1):
         if effect.operation == call.invoked.index:
             return OperationBar(begin, end, f"{number}. {text}", role, f"{text} leaves {effect.state}")
-    return OperationBar(begin, end, text, role, f"{text}, not in the last order that worked")
+    return OperationBar(begin, end, text, role, f"{text}, not in the longest valid order")
 
 
 def _legend(contradiction: Counterexample) -> Iterator[str]:
     if contradiction.order:
         yield f"Numbers: an order that explains the other operations. It ends with {contradiction.order[-1].state}."
     if contradiction.instead:
-        yield f"The operation in red could have answered {' or '.join(contradiction.instead)}."
-    yield "Pale red, with a thick frame: operations that contradict the one in red. Dashed: never answered."
+        yield f"The operation in red could have returned {' or '.join(contradiction.instead)}."
+    yield "Pale red, with a thick frame: operations that contradict the one in red. Dashed: no response."
 
 
 def _role(invoked: Operation, contradiction: Counterexample) -> BarRole:

@@ -148,7 +148,7 @@ def _steps_within(lifelines: Sequence[str], steps: Sequence[Step]) -> list[Step]
 
 
 def _caption(info: RunInfo) -> str:
-    caption = "A message is drawn where it was sent. Messages of a node to itself are left out."
+    caption = "A message is drawn where it was sent. Messages from a node to itself are omitted."
     if not info.setup.records_causes:
         caption += " Which operation caused a message is inferred from the logs."
     if not info.sees_messages:

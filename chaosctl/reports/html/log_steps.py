@@ -85,7 +85,7 @@ class _Steps:
             case Delivered(time_ns=time_ns, message=message, is_duplicate=is_duplicate) if self._is_drawn(message):
                 # The message got its arrow when it was sent. Only a surprising arrival gets a second one.
                 if is_duplicate or message.is_late:
-                    remark = "duplicate" if is_duplicate else "arrives only now"
+                    remark = "duplicate" if is_duplicate else "arrives late"
                     yield replace(self._of_message(message), time_ns=time_ns, remark=remark, is_hit=True)
             case FaultRow():
                 yield from self._notes.of_fault(entry)
@@ -202,7 +202,7 @@ def _with_fate(arrow: Arrow, message: TracedMessage) -> Arrow:
     if message.lost_because:
         return replace(arrow, lost=frozenset(arrow.receivers))
     if message.delivered_ns is None:  # The rows end first.
-        return replace(arrow, remark="on its way")
+        return replace(arrow, remark="in flight")
     return replace(arrow, arrived_ns=message.delivered_ns)
 
 

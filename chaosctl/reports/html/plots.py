@@ -62,7 +62,7 @@ RESULTS = ("ok", "refused", "starting", "after-fault", "late", "info", "fail", "
 """The CSS class of each result, in drawing order: failures lie on top of successes."""
 
 RESULT_LABELS = SLICE_LABELS | {
-    "starting": "failed while the cluster started",
+    "starting": "failed during startup",
     "not-sent": "not sent",
 }
 
@@ -174,7 +174,7 @@ def _operation_text(call: Call) -> str:
     argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
     request = f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}"
     if completed is None:
-        return printable(f"{request}: no answer")
+        return printable(f"{request}: no response")
     if call.error == NOT_SENT:
         return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
 

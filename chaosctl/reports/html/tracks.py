@@ -76,7 +76,7 @@ class _Episode(NamedTuple):
 
 
 def tracks_of(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale) -> list[Track]:
-    """Return the tracks for faults, leaders, damage and outages, without those that would be empty."""
+    """Return the tracks for faults, leaders, anomalies and outages, without those that would be empty."""
     tracks = [
         *_fault_tracks(run, fault_timeline, scale),
         *_leader_tracks(run.recording, scale),

@@ -38,7 +38,7 @@ def _tables(document: VerifyDocument, folder: Path) -> Iterator[TitledTable]:
         yield TitledTable("Next", (), list(commands.items()))
     elif verify_text.shows_bounds(document):
         headings, *bounds = verify_text.bounds_table(document)
-        yield TitledTable("Finished bounds", headings, bounds, kind="numbers")
+        yield TitledTable("Completed bounds", headings, bounds, kind="numbers")
         yield TitledTable("What they cover", (), list(verify_text.coverage_rows(document)))
     if table := document.get("table"):
         yield TitledTable("Next", (), [("For a pass", verify_text.TABLE_ADVICE)], commands=[table])

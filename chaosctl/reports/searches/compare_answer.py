@@ -46,7 +46,7 @@ MAX_NAMES = 3
 """How many failed variants, or failed checks, one sentence names."""
 
 
-WHY_UNCLEAR = "Any difference is tiny, or may be chance."
+WHY_UNCLEAR = "Any difference is negligible, or may be noise."
 
 
 class _Wording(NamedTuple):
@@ -79,7 +79,7 @@ WORDINGS = {
     "elections": _Wording("had {} successful election{s}", "{}"),
     "tasks-recovered": _Wording("had to recover {} task{s} from its workers", "{}"),
     "messages-per-operation": _Wording("sent {} message{s} per operation", "{}"),
-    "syncs-per-operation": _Wording("needed {} disk sync{s} per operation", "{}"),
+    "syncs-per-operation": _Wording("needed {} fsync{s} per operation", "{}"),
     "messages-per-election": _Wording("sent {} message{s} per election", "{}"),
 }
 """A metric that is not listed here appears by its name."""
@@ -306,7 +306,7 @@ def _too_few_seeds(document: CompareDocument) -> str:
         count = "1 seed is" if seeds == 1 else f"{seeds} seeds are"
         # We suggest two seeds more than are needed now. With more seeds, more metrics vary, and each of those metrics
         # is another statistical test, which raises the number of seeds that we need.
-        return f"{count} too few to tell a difference from chance. Use --seeds {needed + 2} or more."
+        return f"{count} too few to tell a difference from noise. Use --seeds {needed + 2} or more."
     usable = min(
         sum(column["verdicts"].values()) - column["verdicts"].get(RUN_ERROR_VERDICT, 0) - column["disturbed"]
         for column in document["columns"]

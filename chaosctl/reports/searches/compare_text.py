@@ -1,6 +1,6 @@
 """Render the result of `chaosctl compare`, which runs several variants of an experiment with the same seeds.
 
-    2 seeds are too few to tell a difference from chance. Use --seeds 9 or more.
+    2 seeds are too few to tell a difference from noise. Use --seeds 9 or more.
     ✓ AS EXPECTED  2 variants of raft-election-leader-crash; 2 seeds each, simulation
 
     nodes                            3          5
@@ -66,7 +66,7 @@ VERDICT_AND_LABEL = {
 }
 """For each exit code, the verdict whose sign the headline shows, and its words."""
 
-RANGE_LABELS = {(ExitCode.PASSED, True): "RANGE FOUND", (ExitCode.REGRESSED, False): "NO VALUE HOLDS"}
+RANGE_LABELS = {(ExitCode.PASSED, True): "RANGE FOUND", (ExitCode.REGRESSED, False): "NO VALUE PASSES"}
 """The words of the headline for `--vary KEY=LOW..HIGH`, by the exit code and whether any value holds."""
 
 MAX_NAMED_EXPERIMENTS = 3
@@ -74,7 +74,7 @@ MAX_NAMED_EXPERIMENTS = 3
 
 DETAILS_LEGEND = (
     "Changes are relative to the first column; [ ] is their 95 % confidence interval. Better and worse: significant at"
-    " the 5 % level, each on its own, so a few may be chance. For each phase and side of a metric, use --metric NAME."
+    " the 5 % level, tested separately, so a few may be noise. For each phase and side of a metric, use --metric NAME."
 )
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 
@@ -205,7 +205,7 @@ def column_notes(document: CompareDocument) -> Iterator[str]:
             yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
         if crashes := column["died"]:
             seed, reason = next(iter(crashes.items()))
-            yield f"{label}: {len(crashes)} seeds ended their worker process, first seed {seed}: {printable(reason)}"
+            yield f"{label}: {len(crashes)} seeds crashed their worker process, first seed {seed}: {printable(reason)}"
 
 
 def legend(document: CompareDocument, table: Sequence[ComparisonRow], last_sentence: str) -> str:
@@ -226,7 +226,7 @@ def legend(document: CompareDocument, table: Sequence[ComparisonRow], last_sente
 def load_note(document: CompareDocument) -> str:
     """Return what a reader must know about the clients to understand the numbers."""
     is_closed_loop = any(column["is_closed_loop"] for column in document["columns"])
-    of_time = f"Without a rate, availability is a share {OF_CLIENT_TIME}." if is_closed_loop else ""
+    of_time = f"Without a rate, availability is a percentage {OF_CLIENT_TIME}." if is_closed_loop else ""
     return join_nonempty(" ", of_time, _clients_note(document))
 
 
@@ -457,7 +457,7 @@ def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> 
         return []
     lines = [printable(label).ljust(label_width) + signs for label, signs in rows]
     axis = timeline.ticks(timeline.TimeAxis(windows, windows * to_ns(document["window_s"])))
-    key = f"Operations over time: {symbols.levels[-1]} all served  {symbols.outage} none served"
+    key = f"Operations over time: {symbols.levels[-1]} all ok  {symbols.outage} none ok"
     if any(series["kind"] == "anomaly" for series in every_series):
         key += "  x seen in some seed"
     return ["", key, *lines, " " * label_width + axis]

@@ -1,8 +1,8 @@
 """The sentences that answer `compare --vary KEY=LOW..HIGH`: which values hold, what fails elsewhere, and how surely.
 
-    All thresholds and checks hold for election_timeout_min from 180 ms to 900 ms.
-    elections misses its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
-    failover-time misses its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
+    All thresholds and checks pass for election_timeout_min from 180 ms to 900 ms.
+    elections fails its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
+    failover-time fails its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
 
 `document["range"]["values"]` has the values that were tried, the lowest first. A value that ran points to its *column*
 in `document["columns"]`, which has the results of its seeds:
@@ -84,7 +84,7 @@ class _RangeWording:
         goals = "thresholds and checks" if self._thresholds else "checks"
         whole = _stretch_text(self._values)
         if self._holding_stretches == [self._values]:
-            return f"All {goals} hold for {self._name} {whole}, which is the whole range that was tried."
+            return f"All {goals} pass for {self._name} {whole}, which is the whole range that was tried."
         if self._holding_stretches:
             # If the lowest or the highest value holds, the true range may reach further, so we say that. An end at 0
             # is taken for the natural limit of the setting.
@@ -92,7 +92,7 @@ class _RangeWording:
             open_ends = [(side, end) for side, end in ends if _holds(end) and end["number"] != 0]
             beyond = " or ".join(f"{side} {value_text(end)}" for side, end in open_ends)
             untried = f" (nothing {beyond} was tried)" if beyond else ""
-            return f"All {goals} hold for {self._name} {self._where(_holds)}{untried}."
+            return f"All {goals} pass for {self._name} {self._where(_holds)}{untried}."
         if any(value["outcome"] in ("unknown", "error") for value in self._values):
             return f"No value of {self._name} {whole} is proven to meet all {goals}."
         return f"No value of {self._name} that was tried {whole} meets all {goals}."
@@ -102,7 +102,7 @@ class _RangeWording:
         failures = []
         for threshold in self._thresholds:
             bounds = format_limits(threshold["min"], threshold["max"], threshold["unit"], strict=threshold["strict"])
-            missed = join_nonempty(" of ", f"{threshold_name(threshold)} misses its threshold", bounds)
+            missed = join_nonempty(" of ", f"{threshold_name(threshold)} fails its threshold", bounds)
             failures.append(_MissedGoal(missed, threshold["missed"]))
         for check, counts in self._failed_checks().items():
             failures.append(_MissedGoal(f"The check {check} fails", counts))
@@ -113,7 +113,7 @@ class _RangeWording:
     def undecided(self) -> Iterator[str]:
         """Yield a sentence for each reason why values have no verdict, with the first of them as an example."""
         for outcome, opening in (
-            ("unknown", "No seed fails, but some prove nothing,"),
+            ("unknown", "No seed fails, but some are inconclusive,"),
             ("error", "Some runs ended with an error"),
             ("rejected", "The experiment is not valid"),
         ):
@@ -126,19 +126,19 @@ class _RangeWording:
     def certainty(self) -> Iterator[str]:
         """Yield sentences on how far the reader can trust the range, given the seeds and the values that were tried."""
         if not self._thresholds:
-            yield "The file has no thresholds, so a value may hold and still be slow. Add yours to expect.thresholds."
+            yield "The file has no thresholds, so a value may pass and still be slow. Add yours to expect.thresholds."
         if not self._holding_stretches:
             yield "The values between those that were tried are untested."
             return
         if chance_gaps := self._chance_gaps():
             where = self._where_are(chance_gaps)
-            yield f"The seeds disagree {where}, so the values on both sides may have held only by luck."
+            yield f"The seeds disagree {where}, so the values on both sides may have passed only by chance."
         if self._seeds == 1:
             yield "One seed says little about the next run. Use --seeds 20 or more."
             return
         percent = math.ceil(100 * failure_rate_bound(self._seeds))
         yield (
-            f"A value holds if all {self._seeds} seeds pass, so up to {percent} % of its runs could still fail (95 % "
+            f"A value passes if all {self._seeds} seeds pass, so up to {percent} % of its runs could still fail (95 % "
             "confidence), and more seeds may narrow the range. Values between those that were tried are untested."
         )
 
@@ -164,7 +164,7 @@ class _RangeWording:
                 factor = max(column["timeout_factor"] for column in self._columns)
                 yield (
                     f"They change between {value_text(lower)} and {value_text(higher)}, so they may be the cause of "
-                    f"that border. To keep them equal, add --set network.timeout_factor={factor}."
+                    f"that boundary. To keep them equal, add --set network.timeout_factor={factor}."
                 )
                 return
 

@@ -32,7 +32,7 @@ def render(document: ShrinkDocument) -> str:
     lines = list(_failure_lines(document))
     if reductions := list(_reduction_lines(document)):
         lines += ["", *reductions]
-    for title, entries in (("faults that are left", document["faults"]), ("evidence", document["evidence"])):
+    for title, entries in (("remaining faults", document["faults"]), ("evidence", document["evidence"])):
         if entries:
             lines += ["", f"  {title}:", *(f"      {printable(entry)}" for entry in entries)]
     lines += ["", f"  {rerun_command(document['file'], *options)}"]
@@ -47,7 +47,7 @@ def _failure_lines(document: ShrinkDocument) -> Iterator[str]:
         confirmed = None
     # If none of the repetitions failed, the experiment has still failed once, during the search.
     failed_again = confirmed is None or confirmed["failed"] > 0
-    fails = "still fails" if failed_again else "seldom fails"
+    fails = "still fails" if failed_again else "rarely fails"
     yield f"{printable(document['experiment'])}, seed {document['seed']}: {fails} {violated}"
     yield f"  {printable(document['why'])}"
     stopped = ", stopped early: a smaller experiment may exist" if document["is_cut_short"] else ""

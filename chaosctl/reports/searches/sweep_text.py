@@ -3,7 +3,7 @@
     ✓ PASS  raft-election-leader-crash  (as expected)
       0 of 3 seeds failed. With these faults, fewer than 63 % of all seeds fail (95 % confidence).
       Faults that had an effect: crash 3
-      Changes of leader: 3
+      Leader changes: 3
 
     metrics           min       p5   median      p95      max
     availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
@@ -133,7 +133,7 @@ def coverage(document: SweepDocument) -> Iterator[str]:
     if "crash-all" in document["not_tolerated"] and "crash" not in document["faults"]:
         yield "No crash was tested. With fewer than 3 nodes, a pattern must tolerate crash-all to get any."
     if document["leader_changes"]:
-        yield f"Changes of leader: {document['leader_changes']:,}"
+        yield f"Leader changes: {document['leader_changes']:,}"
     for kind, names in document["never_occurred"].items():
         if names:
             yield f"{printable(kind.capitalize())} that never occurred: {', '.join(map(printable, names))}"
@@ -217,7 +217,7 @@ def _reason_lines(title: str, reasons: list[SeedGroup], width: int) -> Iterator[
 
 def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
     if died:
-        yield from ("", f"seeds that ended their worker process: {len(died):,}")
+        yield from ("", f"seeds that crashed their worker process: {len(died):,}")
     for seed, why in list(died.items())[:MAX_SEEDS]:
         yield f"  seed {seed}: {printable(why, width - 10)}"
 

@@ -4,7 +4,7 @@
       No violation within these bounds. But they allow no conflicting writes.
       Tested: two-phase-commit, 5,120 states, 2.1 s
 
-      operations  timers  crashes  duplicates  slow syncs  states
+      operations  timers  crashes  duplicates slow fsyncs  states
       1                2        1           0           0   3,870
 
 Each row of the table has *finished bounds*: limits within which the search has checked every possible run.
@@ -31,10 +31,10 @@ from chaosctl.support.text import (
     wrap_words,
 )
 
-BOUNDS_HEADINGS = ("operations", "timers", "crashes", "duplicates", "slow syncs", "states")
+BOUNDS_HEADINGS = ("operations", "timers", "crashes", "duplicates", "slow fsyncs", "states")
 """One for each field of `FinishedBounds`, in their order."""
 
-TABLE_ADVICE = "If these finished bounds are enough for you, make them the [verify] table of the file:"
+TABLE_ADVICE = "If these completed bounds are enough for you, make them the [verify] table of the file:"
 LABEL_COLUMNS = 14
 
 
@@ -104,7 +104,7 @@ def step_rows(violation: Violation) -> Iterator[tuple[str, str]]:
 def next_commands(violation: Violation) -> dict[str, str]:
     """Return the commands for the run of a violation, by their purpose."""
     run = shell_argument(violation["run"])
-    return {"Draw it": f"chaosctl report {run}", "Repeat it": f"chaosctl replay {run}"}
+    return {"Diagram": f"chaosctl report {run}", "Reproduce": f"chaosctl replay {run}"}
 
 
 def swarm_line(swarm: SweepDocument) -> str:

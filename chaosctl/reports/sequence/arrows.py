@@ -110,7 +110,7 @@ class Arrows:
             arrow = replace(arrow, senders=(self._client_at(message.receiver),), topic="")
         elif not self._is_shown(message):
             return
-        remark = "duplicate" if delivery.is_duplicate else "arrives only now"
+        remark = "duplicate" if delivery.is_duplicate else "arrives late"
         yield _with_remark(replace(arrow, rank=min(arrow.rank, StepRank.CLUE)), remark, delivery.time_ns)
 
     def _call_completed_by(self, message: TracedMessage) -> Call | None:
@@ -158,7 +158,7 @@ class Arrows:
             senders=(message.sender,),
             receivers=(message.receiver,),
             label=words_for(message.name, message.fields, self._info.vocabulary.message_captions.get(message.name)),
-            remark="not waited for" if trail and message in trail.not_awaited else "",
+            remark="not awaited" if trail and message in trail.not_awaited else "",
             is_answer=message.row.in_reply_to is not None,
             is_distinct=is_of_call_or_periodic and _is_delivered_broadcast(message),
             rank=self._rank_of_message(message),

@@ -30,8 +30,8 @@ from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
 
 CAPTION = (
-    "Every step is shown. The times are made up, because the search chooses only the order. Each arrow is drawn at the "
-    "moment when its message arrives. Lost messages, and those that a node sends to itself, are left out."
+    "Every step is shown. The times are synthetic, because the search chooses only the order. Each arrow is drawn at "
+    "the moment when its message arrives. Lost messages, and those that a node sends to itself, are omitted."
 )
 
 
@@ -161,7 +161,7 @@ def input_words(taken: Input) -> str:
     words = {
         "message": f"receives {taken.name} from {taken.sender}",
         "timer": f"wakes from a timer in {taken.name}" if taken.name else "wakes from a timer",
-        "sync": "finishes its slow sync",
+        "sync": "finishes its slow fsync",
         "crash": "crashes and restarts",
     }
     return printable(words[taken.kind])
@@ -171,9 +171,9 @@ def ending_words(taken: Input) -> str:
     """Return how far a node gets with an input if a crash or a slow sync interrupts it, and otherwise ""."""
     if taken.crash_at:
         which = f" (pass {taken.crash_pass})" if taken.crash_pass > 1 else ""
-        return printable(f"gets only as far as {taken.crash_at}{which}")
+        return printable(f"is interrupted at {taken.crash_at}{which}")
     if taken.syncs is None:
         return ""
     if taken.syncs == 0:
-        return "begins a slow sync"
-    return f"begins a slow sync after {taken.syncs} quick {plural(taken.syncs, 'one')}"
+        return "begins a slow fsync"
+    return f"begins a slow fsync after {taken.syncs} quick {plural(taken.syncs, 'one')}"

@@ -63,7 +63,7 @@ class DiagramRow(NamedTuple):
 
     @property
     def is_gap(self) -> bool:
-        """Whether it only marks where rows are left out."""
+        """Whether it only marks where rows are omitted."""
         return isinstance(self.step, Note) and self.step.kind == "gap"
 
 

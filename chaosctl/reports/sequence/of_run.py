@@ -159,7 +159,7 @@ def _wall(partition: FaultPeriod, names: Sequence[str]) -> Wall | None:
 def _caption(info: RunInfo) -> str:
     nodes = ", some nodes" if len(info.nodes) > MAX_NODES else ""
     messages = "most heartbeats, polls and all-to-all messages" if info.sees_messages else "most traffic between nodes"
-    return f"Left out: other operations{nodes}, and {messages}."
+    return f"Omitted: other operations{nodes}, and {messages}."
 
 
 def _steps_of(recording: Recording, excerpt: Excerpt, far_side: Sequence[str]) -> Iterator[DrawnStep]:

@@ -41,7 +41,7 @@ def diagram_of_request(flow: RequestFlow) -> Diagram:
             steps += [_arrow(step) if isinstance(step, Hop) else _fault_note(step) for step in group]
     steps = sorted([*steps, *notes], key=lambda step: step.time_ns)
     services = dict.fromkeys(name for step in steps for name in step.lifelines)
-    caption = printable(f"Request {flow.id}. Routine answers and other requests are left out.")
+    caption = printable(f"Request {flow.id}. Routine responses and other requests are omitted.")
     return Diagram([Lifeline(service) for service in services], steps, caption)
 
 

@@ -81,7 +81,7 @@ def _loss_evidence(write: Call, read: Call, faults: tuple[FaultPeriod, ...]) -> 
     """
     if len(faults) > MAX_FAULTS_OF_LOSS:
         faults = faults[:1] if read.invoked.final else faults[-1:]
-    text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} answered a later read without it.'
+    text = f'{write.node} acknowledged "{request_words(write)}", but {read.node} served a later read without it.'
     occurrences = tuple(fault.row.occurrence for fault in faults)
     return Evidence(text, operations=(write.invoked.index, read.invoked.index), faults=occurrences)
 

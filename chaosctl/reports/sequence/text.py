@@ -83,7 +83,7 @@ def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols)
 def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
     """Return the legend for `narrow_lines`: the signs for a leader, a partition and a lost message, if they occur."""
     is_used = {
-        "┃ leads": any("leader" in row.statuses for row in rows),
+        "┃ leader": any("leader" in row.statuses for row in rows),
         "╏ partition": any(row.is_split for row in rows),
         "─✗ lost message": any(isinstance(row.step, Arrow) and row.step.lost for row in rows),
     }

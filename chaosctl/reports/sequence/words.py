@@ -102,9 +102,9 @@ def request_words(call: Call) -> str:
 
 
 def sent_words(call: Call) -> str:
-    """Return the words on the arrow to the node that was asked last, such as "propose 7 (after n2 refused)"."""
+    """Return the words on the arrow to the node that was asked last, such as "propose 7 (after n2 rejected it)"."""
     refusers = printable(abbreviate(list(call.last.refused_by)))
-    return f"{request_words(call)} (after {refusers} refused)" if refusers else request_words(call)
+    return f"{request_words(call)} (after {refusers} rejected it)" if refusers else request_words(call)
 
 
 def answer_words(call: Call) -> str:

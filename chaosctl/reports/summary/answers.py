@@ -53,7 +53,7 @@ MAX_FAULTS = 3
 MAX_NAMED_FAULTS = 12
 """More different faults than this are only counted by their kind."""
 
-NO_PROVEN_CAUSE = "came before; cause not proven"
+NO_PROVEN_CAUSE = "preceded it; cause not proven"
 
 
 # Harm.
@@ -73,7 +73,7 @@ def harm_rows(run: StoredRun) -> list[SummaryRow]:
         return _above_last_faults(_forbidden_harm_rows(run, forbidden), rows + _overlap_of_leaders(run))
 
     if may_hide_loss(run):
-        rows.append(SummaryRow(CONSISTENCY, "writes may be lost", "later writes would hide that"))
+        rows.append(SummaryRow(CONSISTENCY, "writes may be lost", "later writes would mask it"))
     if is_proven:
         rows += _ruled_out_rows(run, has_harm=bool(harms), has_checks=bool(results))
     else:
@@ -109,7 +109,7 @@ def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[Summary
 
 
 def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
-    """Return the remark on harm that was counted but failed no check, such as "this design allows that".
+    """Return the remark on harm that was counted but failed no check, such as "allowed by design".
 
     Return "" if a threshold or a check on this harm has not passed, because the harm may then be forbidden after all.
     """
@@ -118,13 +118,13 @@ def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
     info = run.recording.info
     has_known_design = info.subject_kind == "pattern" or bool(info.contract.promises)
     if is_proven and has_known_design and not run.experiment.system.broken:
-        return "this design allows that"
+        return "allowed by design"
     for check in _checks(run):
         if check.result is not Verdict.PASS and check.harm and harm.counted_as in check.harm.counted_as:
             return ""
         if any(harm.counted_as in damage.counted_as for damage in check.damage):
             return ""  # The check has failed for a part of this count.
-    return "no check failed for that"
+    return "no check failed on it"
 
 
 def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list[SummaryRow]:
@@ -149,7 +149,7 @@ def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
     is_election = info.workload in ("leadership", "none")
     if overlap.value and (is_election or info.has_real_programs):
         length = format_measured(overlap, "s", at_least="at least")
-        return [SummaryRow(CONSISTENCY, f"two nodes claimed to lead for {length}")]
+        return [SummaryRow(CONSISTENCY, f"two nodes claimed to be leader for {length}")]
     if is_election and not overlap.is_lower_bound:  # "At least 0 s" would not rule out an overlap.
         return [SummaryRow(CONSISTENCY, "never two leaders at once")]
     return []
@@ -180,7 +180,7 @@ def downtime_rows(run: StoredRun) -> list[SummaryRow]:
     """
     info = run.recording.info
     if info.setup.is_counterexample:
-        return [SummaryRow(DOWNTIME, "not measured", "a counterexample has no true times")]
+        return [SummaryRow(DOWNTIME, "not measured", "a counterexample has no real timing")]
     if measured := threshold_on(run, DOWNTIME) or overall_value(run, DOWNTIME):
         first = row_of(run, DOWNTIME, measured)
         value = join_nonempty(" ", first.value, longest_outage_phrase(run.recording))
@@ -195,7 +195,7 @@ def downtime_rows(run: StoredRun) -> list[SummaryRow]:
         return [SummaryRow(DOWNTIME, f"at least {leaderless_s:.1f} s without a leader")]
     if failover and not info.load.is_scripted:
         row = row_of(run, "failover-time", failover)
-        return [row._replace(name=DOWNTIME, value=f"{row.value} until the failover by a new leader")]
+        return [row._replace(name=DOWNTIME, value=f"{row.value} until failover to a new leader")]
     return [SummaryRow(DOWNTIME, "not measured", _why_not_measured(run))]
 
 
@@ -206,7 +206,7 @@ def _why_not_measured(run: StoredRun) -> str:
         return f"only {count_text(len(workload_calls(run.recording)), 'request')}"
     if run.recording.info.load.has_clients:
         return "there was no load"
-    return "no fault has ended a leader's term"
+    return "no fault deposed a leader"
 
 
 # Faults.
@@ -228,7 +228,7 @@ def fault_rows_without_harm(run: StoredRun) -> list[SummaryRow]:
 
 def _no_fault_row(recording: Recording) -> SummaryRow:
     has_faults = bool(Phases.of(recording).faults)
-    return SummaryRow(FAULT, "the run ties this failure to none of its faults" if has_faults else "none was injected")
+    return SummaryRow(FAULT, "this failure could not be attributed to a fault" if has_faults else "none was injected")
 
 
 def _fault_rows(recording: Recording, blame: Blame) -> list[SummaryRow]:

@@ -69,7 +69,7 @@ def _broadcast_storm_hint(run: StoredRun) -> Iterator[str]:
     if messages.value > MAX_MESSAGES_PER_LINK * links:
         yield (
             f"Nodes sent {format_rounded(messages.value, '')} messages per operation. "
-            "They may pass on the same messages without end (a broadcast storm)."
+            "They may forward the same messages endlessly (a broadcast storm)."
         )
 
 
@@ -112,7 +112,7 @@ def _why_final_reads_were_stale(run: StoredRun, verdict: VerdictDocument) -> Ite
         return
 
     if _reads_seq_kv(run, since_ns=final_reads_ns):
-        yield "Nodes read from seq-kv, which may return old values. After a write there, a node reads the newest ones."
+        yield "Nodes read from seq-kv, which may return stale values. After a write there, a node reads fresh ones."
     elif final_reads_ns > workload_end_ns:
         waited_s = (final_reads_ns - workload_end_ns) / NS_PER_S
         yield f"Clients waited {waited_s:.1f} s before the final reads. To wait longer, use `settle`."
@@ -138,7 +138,7 @@ def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
             yield advice
         # A lock that expires seems to have two holders, unless the check knows its lease.
         if "mutual-exclusion" in failed and not info.workload_options.get("lease"):
-            yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
+            yield 'If the lock expires, set its TTL in [workload.options], such as lease = "2s".'
     if failed:
         yield from _crashed_servers_that_forget(run, verdict)
 

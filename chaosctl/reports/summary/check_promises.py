@@ -89,7 +89,7 @@ def _has_lost_writes(visibility: Visibility) -> bool:
 
 
 def _were_stale_leaders_isolated(recording: Recording) -> bool:
-    """Return whether the old leader was on a minority side whenever two nodes claimed to lead for long.
+    """Return whether the old leader was on a minority side whenever two nodes claimed to be leader for long.
 
     An old leader that still reaches a majority could have learned that it was replaced, so no promise excuses it.
     """

@@ -2,8 +2,8 @@
 
 For example:
 
-    No node took over from n1. This standby waits for an operator's command "promote".
-    "partition" met no open decision: the value was chosen before, and nodes return it from memory.
+    There was no failover from n1. This standby waits for an operator's command "promote".
+    "partition" began after consensus: the value was already chosen, and nodes return it from memory.
 """
 
 from collections.abc import Iterable, Iterator
@@ -36,7 +36,7 @@ def why_no_failover(recording: Recording) -> Iterator[str]:
             continue
         leaders = {term.node for term in terms_of(recording) if term.end_ns >= faults[0].start_ns}
         if leaders == {leader}:
-            yield f"No node took over from {leader}. {reason}"
+            yield f"There was no failover from {leader}. {reason}"
         else:  # The timeline shows a failover at another time.
             span = f"from {time_text(fault.start_ns)} to {time_text(fault.end_ns)}"
             yield f"{leader} could not be replaced {span}. {reason}"
@@ -55,7 +55,7 @@ def missed_decision(recording: Recording) -> Iterator[str]:
     if late := faults_after_the_decision(recording):
         names = abbreviate(list(dict.fromkeys(f'"{fault.row.name}"' for fault in late)))
         yield (
-            f"{names} met no open decision: the value was chosen before, and nodes return it from memory. "
+            f"{names} began after consensus: the value was already chosen, and nodes return it from memory. "
             f"{advice_for_open_decision(late[0].row)}."
         )
 

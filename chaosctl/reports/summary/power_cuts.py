@@ -44,17 +44,17 @@ def _missing_fsync_sentence(files: list[FileReverted]) -> str:
         case "renamed-back":
             return (
                 f'The power cut undid the rename of "{first.old_name}" to "{first.file}" at {first.node}: the content'
-                " was on disk, but the directory had no fsync. It needs one after the rename."
+                " was on disk, but the directory was not fsynced. It needs an fsync after the rename."
             )
         case "emptied":
             return (
-                f"The power cut left {names} at {first.node} empty: the name was on disk, but the content had no fsync."
-                " A file that replaces another needs one before its rename. A default ext4 may hide that."
+                f"The power cut left {names} at {first.node} empty: the name was durable, but the content was not"
+                " fsynced. A file that replaces another needs an fsync before its rename. A default ext4 may hide that."
             )
         case "restored":
             return (
-                f"The power cut brought back the old {names} at {first.node}: the directory had no fsync. It needs one"
-                " after a file is removed or replaced."
+                f"The power cut restored the old {names} at {first.node}: the directory was not fsynced."
+                " It needs an fsync after a file is removed or replaced."
             )
         case "removed":
             return (

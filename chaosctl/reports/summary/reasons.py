@@ -77,7 +77,7 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
     if verdict is None:
         return
     if verdict.disturbance and not (verdict.why_cites_disturbance or verdict.disturbance in verdict.reasons):
-        yield f"Metrics are disturbed: they describe this machine. {verdict.disturbance}"
+        yield f"Metrics are disturbed by noise on this machine. {verdict.disturbance}"
 
     # "unsteady" means that the system did not work even without faults. If an overload did that, the reasons say so.
     reasons_cover_overload = verdict.cause in (OVERLOADED, "unsteady")
@@ -106,7 +106,7 @@ def remarks_of(run: StoredRun) -> Iterator[str]:
         is_limited = any(threshold.metric == "dual-leader-time" for threshold in run.verdict.thresholds)
         # This is only a remark, because only the user knows whether two leaders do harm in this system.
         if overlaps_of(run.recording) and not is_limited:
-            yield "Two nodes claimed to lead for a while. To forbid that, set a threshold on dual-leader-time."
+            yield "Two nodes claimed to be leader for a while. To forbid that, set a threshold on dual-leader-time."
 
 
 def is_fixed(run: StoredRun) -> bool:
@@ -148,8 +148,8 @@ def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterat
 def _failed_handovers(recording: Recording) -> Iterator[str]:
     handovers = failed_handovers(recording)
     for time_ns, command, nodes in handovers[:MAX_REASONS]:
-        outcome = f'{name_nodes(nodes)} did not take over after the command "{command}"'
-        yield f"The handover at {time_text(time_ns)} failed: {outcome}."
+        outcome = f'{name_nodes(nodes)} did not become leader after the command "{command}"'
+        yield f"The leadership transfer at {time_text(time_ns)} failed: {outcome}."
     if more := len(handovers[MAX_REASONS:]):
         yield f"{more} more {plural(more, 'handover')} failed."
 
@@ -160,7 +160,7 @@ def _why_fixed(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     yield f"{passed} passed, although the file expects {expected} to fail. So the exit code is 1."
     if unmet := [threshold for threshold in verdict.thresholds if threshold.result == "fail"]:
         yield " ".join(unmet_threshold(run, threshold) for threshold in unmet[:MAX_REASONS])
-    yield "If the bug is fixed, remove `verdict` and `violates` from [expect], and any threshold that demands harm."
+    yield "If the bug is fixed, remove `verdict` and `violates` from [expect], and any threshold that relies on it."
 
 
 def _why_unknown(verdict: VerdictDocument) -> Iterator[str]:

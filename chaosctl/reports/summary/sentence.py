@@ -1,7 +1,7 @@
 """The one sentence that tells what happened in a run: its faults, how the system reacted, and the outcome.
 
     n2 crashed before sending delivered, so n1 retried, and 1 transfer was applied twice.
-    n2 (leader) crashed, then n5 took over, and all 10 checks passed.
+    n2 (leader) crashed, then n5 became leader, and all 10 checks passed.
     20 faults were injected (crash, partition, pause), and all 4 checks passed.
 
 Each part is a recorded fact. The word "so" follows only faults to which the evidence leads (`details/blame.py`),
@@ -145,7 +145,7 @@ def _count_clause(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     total = len(Phases.of(recording).faults)
     if len(faults) == total:
         return f"{total} faults were injected ({_kinds(faults)})"
-    return f"{len(faults)} faults hit the system ({_kinds(faults)}; the whole run had {total})"
+    return f"{len(faults)} faults were injected ({_kinds(faults)}; the whole run had {total})"
 
 
 def _kinds(faults: Sequence[FaultPeriod]) -> str:
@@ -199,7 +199,7 @@ def _failover(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int
             is_lasting = end_ns - start_ns >= to_ns(MIN_OVERLAP_S)
             if is_lasting and term.start_ns <= start_ns <= until_ns and {leader, term.node} <= set(nodes):
                 return f"{leader} and {term.node} were both leaders"
-        return f"{term.node} took over"
+        return f"{term.node} became leader"
     return ""
 
 
@@ -256,7 +256,7 @@ def _verdict_clause(run: StoredRun, verdict: VerdictDocument) -> str:
     """Return the outcome of a run in which no check has failed. Tolerated damage is part of it."""
     missed = [threshold for threshold in verdict.thresholds if threshold.result == Verdict.FAIL]
     if verdict.verdict == Verdict.UNKNOWN:
-        result = "the run proved neither a pass nor a failure"
+        result = "the run was inconclusive"
     elif missed:
         return as_clause(unmet_threshold(run, missed[0]))
     elif verdict.verdict == Verdict.FAIL:

@@ -97,8 +97,8 @@ def repeated_steps(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each step that was repeated, because the system stood still at the first try."""
     for step in events_of(recording, StepRepeated):
         yield (
-            f"The system did not go on in {step.faults[0]}. It may still have been recovering from the step before, so"
-            " only a repetition after a rest counts."
+            f"The system made no progress in {step.faults[0]}. It may still have been recovering from the previous"
+            " step, so only a second attempt after a cool-down counts."
         )
 
 

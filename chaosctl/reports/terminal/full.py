@@ -198,7 +198,7 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
 
 
 def _log_section(run: StoredRun) -> RenderableType:
-    """Return the log lines of the services, with rows for the faults in between. Routine lines are left out."""
+    """Return the log lines of the services, with rows for the faults in between. Routine lines are omitted."""
     rows, left_out = merged_logs(run, MAX_LOG_LINES, with_routine=False)
     if not rows:
         return Group()

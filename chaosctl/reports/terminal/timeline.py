@@ -7,7 +7,7 @@
 
 Each character stands for one window of time. The rows are plain text, for both terminals and Markdown.
 
-The height of a sign shows the availability in its window: the share of operations that were answered in time. If a
+The height of a sign shows the availability in its window: the percentage of operations that succeeded in time. If a
 partition split the nodes, the majority side and the minority side each get such a row too.
 """
 

@@ -254,7 +254,7 @@ def _timed_row(recording: Recording, fault: FaultPeriod, until_ns: int, *, gave_
     We cannot claim that the system recovered, so the last column says how many of the later operations were served.
     """
     later = calls_between(recording, fault.end_ns, until_ns)
-    served = f"{sum(call.is_in_time for call in later)} of {len(later)} served" if later else ""
+    served = f"{sum(call.is_in_time for call in later)} of {len(later)} succeeded" if later else ""
     afterwards = "not recovered" if gave_up else served
     at = f"{fault.start_ns / NS_PER_S:.1f} s"
     return StepRow(printable(fault.row.name), at, effect_text(recording, [fault], until_ns), afterwards)
@@ -283,7 +283,7 @@ class _Section:
     def details(self) -> list[Detail]:
         details = self.facts[:MAX_DETAILS]
         if more := self.facts[MAX_DETAILS:]:
-            details.append(Detail(more[0].time_ns, f"{len(more)} more facts, which `chaosctl report --all` lists"))
+            details.append(Detail(more[0].time_ns, f"{len(more)} more events, which `chaosctl report --all` lists"))
         if self.lost_writes_ns:
             details.append(_lost_detail(self.lost_writes_ns))
         return sorted([*details, *self.evidence], key=attrgetter("time_ns"))

@@ -40,7 +40,7 @@ def longest_outage_phrase(recording: Recording) -> str:
     elif _leaves_out_cut_off_clients(recording, longest):
         phases = demand_of(recording).phases
         has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
-        words.append("for the majority" if has_majority else "for the side that went on")
+        words.append("for the majority" if has_majority else "for the side that stayed available")
     fault = fault_behind_downtime(recording)
     if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.setup.is_stepwise):
         words.append(f"after {occurrence_name(fault, demand_of(recording).phases.faults)}")
@@ -73,7 +73,7 @@ def further_outages(recording: Recording) -> Iterator[OutageRow]:
     counted = counted_outages(recording)
     longest_s = max((outage.seconds for outage in counted), default=0)
     if len(counted) > 1:
-        yield OutageRow(f"{sum(outage.seconds for outage in counted):.2f} s in all", f"{len(counted)} outages")
+        yield OutageRow(f"{sum(outage.seconds for outage in counted):.2f} s in total", f"{len(counted)} outages")
 
     # An outage of only some clients gets a row if it is longer than the system's, or if clients were cut off.
     if of_some_clients := outages_of_some_clients(recording):
@@ -86,11 +86,11 @@ def further_outages(recording: Recording) -> Iterator[OutageRow]:
         period = max(periods, key=lambda each: len(each.unserved))
         length_s = (period.end_ns - period.start_ns) / NS_PER_S
         if length_s * len(period.unserved) / period.due_count > longest_s:
-            yield OutageRow(f"but only {share_text(recording, period)} served for {length_s:.2f} s")
+            yield OutageRow(f"but only {share_text(recording, period)} succeeded for {length_s:.2f} s")
 
     if held := notable_outages(parts_within(outages.of_system, outages.held_spans)):
         yield OutageRow(
-            f"{sum(outage.seconds for outage in held):.2f} s left out", "chaosctl itself held the system down"
+            f"{sum(outage.seconds for outage in held):.2f} s excluded", "chaosctl itself kept the system down"
         )
 
 

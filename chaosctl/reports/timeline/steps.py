@@ -38,10 +38,10 @@ class StepRow(NamedTuple):
     recovery: str
 
 
-CLIENT_RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
+CLIENT_RESULTS = ("ok", "rejected", "late", "failed", "indeterminate")
 """What a client can see, in display order.
 
-"refused" is a proper answer that says no, by a rule of the application. "late" is an answer after the timeout. A
+"rejected" is a valid rejection, by a rule of the application. "late" is a response after the timeout. A
 "failed" operation had no effect, and an "indeterminate" operation may or may not have had one.
 """
 
@@ -60,7 +60,7 @@ def step_row(recording: Recording, step: RecordedStep) -> StepRow:
     start_ns = step.faults[0].start_ns
     end_ns = max(fault.end_ns for fault in step.faults)
     waited = f"{(step.end.time - end_ns) / NS_PER_S:.1f} s"
-    failure = "old data stayed unreadable" if step.end.has_recovered else f"not recovered after {waited}"
+    failure = "existing data stayed unreadable" if step.end.has_recovered else f"not recovered after {waited}"
     return StepRow(
         fault=printable(step.end.fault),
         at=f"{start_ns / NS_PER_S:.1f} s",
@@ -111,7 +111,7 @@ def _leaders_text(recording: Recording, fault: FaultPeriod, until_ns: int) -> st
     new_terms = (term for term in terms_of(recording) if fault.start_ns < term.start_ns <= until_ns)
     successor = failure.successor if failure else next(new_terms, None)
     if successor:
-        text = f"{successor.node} led after {max(0, successor.start_ns - fault.start_ns) / NS_PER_S:.1f} s"
+        text = f"{successor.node} leader after {max(0, successor.start_ns - fault.start_ns) / NS_PER_S:.1f} s"
     else:
         text = "no new leader"
     overlaps = [each for each in overlaps_of(recording) if fault.start_ns <= each.start_ns <= until_ns]
@@ -174,4 +174,4 @@ def _client_result(call: Call) -> str:
         return "failed" if call.outcome == "fail" else "indeterminate"
     if not call.is_in_time:
         return "late"
-    return "ok" if call.outcome == "ok" else "refused"
+    return "ok" if call.outcome == "ok" else "rejected"

@@ -59,13 +59,13 @@ def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
     if not (row.sources and row.dests):
         return f'fault "{row.name}" starts, but affects nothing'
     link = printable(row.fault.link_phrase(row, Names(all_nodes)))
-    return f'fault "{row.name}" starts, but hits no message{link}'
+    return f'fault "{row.name}" starts, but affects no message{link}'
 
 
 def describe_damage(event: FileDamaged) -> str:
-    """Return a clause such as "n2's file log is cut to 120 bytes"."""
+    """Return a clause such as "n2's file log is truncated to 120 bytes"."""
     what = {
-        "truncate": f"is cut to {event.offset} {plural(event.offset, 'byte')}",
+        "truncate": f"is truncated to {event.offset} {plural(event.offset, 'byte')}",
         "flip": f"has a bit flipped at offset {event.offset}",
         "remove": "is removed",
     }[event.how]

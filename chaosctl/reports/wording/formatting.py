@@ -25,9 +25,9 @@ from chaosctl.support.units import NS_PER_S
 SLICE_LABELS = {
     "fail": "failed",
     "info": "indeterminate",
-    "refused": "correctly refused",
-    "after-fault": "answered after the fault",
-    "late": "answered too late",
+    "refused": "correctly rejected",
+    "after-fault": "completed after the fault",
+    "late": "completed too late",
 }
 """Display names of slices. A slice is the part of a metric for one side of a partition, or for one outcome.
 
@@ -58,7 +58,9 @@ Availability is then a share of time and not of operations, because one hanging 
 CLIENT_KINDS = {"failover": "clients that fail over", "pinned": "pinned clients"}
 """How reports name the values of `client_kind`. Availability depends on it as much as on the system."""
 
-CLOSED_LOOP_NOTE = f"The workload has no rate, so availability is a share {OF_CLIENT_TIME}, not of their operations."
+CLOSED_LOOP_NOTE = (
+    f"The workload has no rate, so availability is a percentage {OF_CLIENT_TIME}, not of their operations."
+)
 
 
 # Metrics and numbers.

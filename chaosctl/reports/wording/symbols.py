@@ -3,7 +3,7 @@
     UNICODE   ✓ ✗   ··██▂__▆██
     ASCII     + x   ..##2008##
 
-These are two verdicts, and availability over time: the share of operations that were answered in time.
+These are two verdicts, and availability over time: the percentage of operations that succeeded in time.
 """
 
 from dataclasses import dataclass

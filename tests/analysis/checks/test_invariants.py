@@ -302,6 +302,6 @@ def test_reports_show_the_step_that_cuts_a_log():
     page = (folder / "report.html").read_text()
     assert '"<b>"' not in page
     diagram = json.loads(html.unescape(re.search(r"data-diagram=([\"'])(.*?)\1", page, re.DOTALL)[2]))
-    assert 'log is cut from 2 items to 1, number = "<b>"' in [row["text"] for row in diagram["rows"]]
+    assert 'log is truncated from 2 items to 1, number = "<b>"' in [row["text"] for row in diagram["rows"]]
     cells = [value for _, node, column, _, value in diagram["states"]["changes"] if (node, column) == ("n1", "log")]
     assert cells == ["[]", "[1]", "[1, 2]", "[1]"]

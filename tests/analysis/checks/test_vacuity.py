@@ -95,7 +95,7 @@ def test_only_patterns_must_send_across_a_partition(pattern, is_conclusive):
             'kind = "crash"',
         ),
         (lambda: _steady_run().events("@700 !n2 inbox-full"), "n2: its inbox overflowed"),
-        (lambda: _steady_run().events("@700 !n2 no-init-ok"), "n2: it did not answer init"),
+        (lambda: _steady_run().events("@700 !n2 no-init-ok"), "n2: it did not respond to init"),
     ],
 )
 def test_an_inconclusive_run_has_one_reason(make_run, reason):

@@ -33,7 +33,7 @@ def follow(why: str, experiment: Experiment) -> list[str]:
         "change workload.options": "workload.options={}",
         "Change `when` in workload.script": with_script(transfer(1)),
         "Remove this check from expect.checks": "expect.checks=[]",
-        "do without this check": "expect.checks=[]",
+        "or remove this check": "expect.checks=[]",
         "Lower when.nth": "faults[0].when.nth=1",
         "Raise its probability": "faults[0].probability=50%",
         "Reduce workload.rate": f"workload.rate={(experiment.rate or 0) / 4}",

@@ -135,10 +135,10 @@ def test_unmatched_responses_are_counted_in_the_message_log_if_there_is_one(logg
     for at_ms in range(logged):
         run.message(at_ms, "n2", "c1", "dropped", why="never-asked")
     assert (
-        advice.unmatched_answers_clause(run.recording) == f": {count} answers matched no request, first from n2: {{}}"
+        advice.unmatched_answers_clause(run.recording) == f": {count} responses matched no request, first from n2: {{}}"
     )
 
 
 def test_an_operation_without_a_response_is_described_as_such():
     [call] = calls_of(RecordingBuilder().call("read", 0, None).recording())
-    assert advice.error_text(call) == "read through n1: no answer"
+    assert advice.error_text(call) == "read through n1: no response"

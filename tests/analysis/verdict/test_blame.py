@@ -20,7 +20,7 @@ def test_the_fault_before_the_first_wrong_read_is_blamed(culprit):
         run.call(start_ms + 700, 5, f="read", value=[0, 7 if start_ms < FAULTS[culprit] else None])
         run.event(start_ms + 900, "", "step_ended", "runner", fault=kind, has_recovered=True)
 
-    assert judge_check("linearizable", run.recording).why.endswith(f"The damage appeared after {culprit}.")
+    assert judge_check("linearizable", run.recording).why.endswith(f"The anomaly appeared after {culprit}.")
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_an_action_is_blamed_for_the_damage_of_its_own_step(step_ends_ms, read_m
     for end_ms in step_ends_ms:
         run.event(end_ms, "", "step_ended", "runner", fault="any", has_recovered=True)
 
-    assert judge_check("linearizable", run.recording).why.endswith(f"The damage appeared after {blamed}.")
+    assert judge_check("linearizable", run.recording).why.endswith(f"The anomaly appeared after {blamed}.")
 
 
 def end_steps(run):
@@ -53,7 +53,7 @@ def test_the_key_that_showed_the_damage_first_decides_the_blame():
     run.call(100, 5, f="write", value=[0, 7]).call(200, 5, f="write", value=[1, 8])
     run.call(1700, 5, f="read", value=[1, None]).call(3700, 5, f="read", value=[0, None])
 
-    assert judge_check("linearizable", end_steps(run).recording).why.endswith("The damage appeared after partition.")
+    assert judge_check("linearizable", end_steps(run).recording).why.endswith("The anomaly appeared after partition.")
 
 
 def test_the_fault_before_the_first_repeated_delivery_is_blamed():
@@ -63,7 +63,7 @@ def test_the_fault_before_the_first_repeated_delivery_is_blamed():
         run.call(at_ms, 5, f="dequeue", value=message)
 
     why = judge_check("single-delivery", end_steps(run).recording).why
-    assert why == "2 came out of the queue 3 times. The damage appeared after crash."
+    assert why == "2 came out of the queue 3 times. The anomaly appeared after crash."
 
 
 def test_a_counter_does_not_show_which_writes_it_lacks():
@@ -84,7 +84,7 @@ def test_a_counter_does_not_show_which_writes_it_lacks():
 def test_the_fault_before_the_first_empty_dequeue_is_blamed():
     run = RunBuilder(subject_kind="service", is_stepwise=True, workload="queue").call(100, 5, f="enqueue", value=1)
     run.call(3700, 5, f="dequeue", value=None).call(5700, 5, f="dequeue", value=None)
-    assert judge_check("total-queue", end_steps(run).recording).why.endswith("The damage appeared after crash.")
+    assert judge_check("total-queue", end_steps(run).recording).why.endswith("The anomaly appeared after crash.")
 
 
 def test_the_fault_before_a_refused_release_is_blamed():
@@ -93,7 +93,7 @@ def test_the_fault_before_a_refused_release_is_blamed():
     run.call(2500, 5, f="acquire", value={"owner": "b"})
     run.call(3700, 5, "fail:precondition-failed", f="release", value={"owner": "b"})
     run.recording.operations[-1].refused = True
-    assert judge_check("mutual-exclusion", end_steps(run).recording).why.endswith("The damage appeared after crash.")
+    assert judge_check("mutual-exclusion", end_steps(run).recording).why.endswith("The anomaly appeared after crash.")
 
 
 def seen_at(*times_ms):
@@ -126,7 +126,7 @@ def test_only_a_violation_in_a_real_program_is_dated_by_its_last_evidence(result
 def test_damage_before_all_faults_says_so_if_there_are_any():
     early = violated("Wrong.", *seen_at(999))
     run = end_steps(RunBuilder(subject_kind="service"))
-    assert with_blamed_fault(early, run.recording).why == "Wrong. The damage appeared before any fault."
+    assert with_blamed_fault(early, run.recording).why == "Wrong. The anomaly appeared before any fault."
     assert with_blamed_fault(early, RunBuilder(subject_kind="service").recording) == early
     assert with_blamed_fault(violated("Wrong.", *seen_at(END_MS)), run.recording).why == "Wrong."
 

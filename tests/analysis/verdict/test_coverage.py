@@ -31,7 +31,7 @@ def causes(run, **options):
         ("!n1 exited bug=KeyError", "ended n1 at 0.001 s: KeyError"),
         ("!n1 exited bug=KeyError; !n2 exited bug=KeyError; !n3 exited bug=KeyError", "s and 2 more times: KeyError"),
         ("!n1 inbox-full why=slow; !n1 inbox-full", "first at 0.001 s (slow). Halve workload.rate."),
-        ("!n1 no-init-ok", "n1: it did not answer init, first at 0.001 s."),
+        ("!n1 no-init-ok", "n1: it did not respond to init, first at 0.001 s."),
         ("!n1/1 no-init-ok", None),  # The check `progress` judges restarts.
         (GROWING_QUEUE, "n1 was overloaded"),
     ],
@@ -112,7 +112,7 @@ def test_a_change_of_members_must_be_committed():
     [
         ("", False, 0, "Clients sent no operation. Set workload.rate"),
         ("", True, 0, "Change `when`"),
-        ("", False, 1, "No operation finished. If answers take longer"),
+        ("", False, 1, "No operation finished. If responses take longer"),
         (UNMATCHED, False, 1, "Set in_reply_to"),
     ],
 )
@@ -143,9 +143,9 @@ def test_a_load_with_pauses_must_meet_a_fault_unless_one_has_a_trigger(events, l
     ("subject_kind", "events", "count", "outcome", "advice"),
     [
         ("pattern", "", 9, ERROR, None),
-        ("pattern", "", 10, ERROR, "No cas succeeded, of 10 sent (cas through n1: crash). Repair cas"),
+        ("pattern", "", 10, ERROR, "No cas succeeded, of 10 sent (cas through n1: crash). Fix cas"),
         ("node", "", 9, ERROR, "Set grace"),
-        ("node", "", 1, "fail:not-supported", "Repair cas"),
+        ("node", "", 1, "fail:not-supported", "Fix cas"),
         ("node", "", 10, TIMEOUT, "set workload.timeout"),
         ("node", UNMATCHED, 10, TIMEOUT, "Set in_reply_to"),
         ("node", SCENARIO, 10, ERROR, None),

@@ -29,7 +29,7 @@ def reasons(run):
         ("service", True, DELAY, None),  # The report lists it as not tried.
         ("service", True, DELAY | {"label": "COMMIT"}, NO_EFFECT),
         ("service", True, {"kind": "crash"}, NO_EFFECT),
-        ("pattern", False, SLOW_DISK, "saw no sync"),
+        ("pattern", False, SLOW_DISK, "saw no fsync"),
         ("pattern", False, FULL_DISK, NO_EFFECT),
         ("service", True, FULL_DISK, "saw no write"),
     ],
@@ -75,8 +75,8 @@ def test_only_a_disk_fault_is_excused_by_being_listed_as_not_tried(fault, listed
 @pytest.mark.parametrize(
     ("phase", "row", "is_complete", "ending"),
     [
-        ("armed", {}, True, "its time did not come. Change its time or target."),
-        ("never", {}, False, "its time did not come."),
+        ("armed", {}, True, "its start time was never reached. Change its time or target."),
+        ("never", {}, False, "its start time was never reached."),
         ("never", {"why": "no leader", "advice": "Wait"}, True, "no leader. Wait."),
     ],
 )
@@ -95,8 +95,8 @@ def test_a_fault_without_advice_counts_the_operations_from_its_first_start_to_it
     ("event", "file", "reason"),
     [
         ("file_damaged occurrence=0 how=truncate file=log offset=0", "*", None),
-        ("file_damaged occurrence=9 how=truncate file=log offset=0", "*", "did not start again"),
-        ("no_file_damaged occurrence=9 reason=no-file", "*", "did not start again"),
+        ("file_damaged occurrence=9 how=truncate file=log offset=0", "*", "did not restart"),
+        ("no_file_damaged occurrence=9 reason=no-file", "*", "did not restart"),
         ("no_file_damaged occurrence=0 reason=no-minority", "*", "with n2, more than a minority"),
         ("no_file_damaged occurrence=0 reason=no-file", "*", "n2 had stored nothing"),
         ("no_file_damaged occurrence=0 reason=no-file", "wal", 'no file of n2 that matches "wal"'),

@@ -72,7 +72,7 @@ def test_a_stalled_task_outlasts_its_fault(stall_ms, verdict):
         ("!db server_killed server=db; @end !db server_started server=db", "only 0 s"),
         (cpu_used(0, 8500), None),
         (cpu_used(0, 9750), "only 0.25 s"),
-        (cpu_used(0, 9751), "still busy"),
+        (cpu_used(0, 9751), "still saturated"),
         (cpu_used(10_000, 11_000), "only 0 s"),
         (cpu_used(10_001, 11_000), None),
     ],

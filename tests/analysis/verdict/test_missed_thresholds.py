@@ -87,20 +87,20 @@ def test_a_missed_threshold_names_its_operations(metric, keys):
     summary, group = judge(run_with(25, TIMEOUT), metric, **keys).evidence
     assert summary.text.startswith("25 of ")
     assert summary.text.endswith(", only at clients of n2.")
-    assert group.text == "25 timed out: clients of n2 asked n2, which was down, from 1.000 s to 2.200 s."
+    assert group.text == "25 timed out: clients of n2 called n2, which was down, from 1.000 s to 2.200 s."
 
 
 def test_a_client_that_has_moved_is_named_with_the_node_that_it_asked():
     run = run_with(2, TIMEOUT).call(3000, *SLOW_ERROR, node="n3", home="n2")
     texts = [evidence.text for evidence in judge(run, "availability", min=1).evidence]
-    assert texts[2] == '1 failed with "temporarily-unavailable": clients of n2 asked n3 at 3.000 s.'
+    assert texts[2] == '1 failed with "temporarily-unavailable": clients of n2 called n3 at 3.000 s.'
 
 
 def test_an_outage_and_a_recovery_name_only_their_own_operations():
     run = run_with(3, TIMEOUT).call(7600, 20)
     for at_ms in range(7000, 7600, 100):
         run.call(at_ms, *QUICK_ERROR)
-    expected = '6 failed with "connection-broken": clients of n1 asked n1 from 7.000 s to 7.500 s.'
+    expected = '6 failed with "connection-broken": clients of n1 called n1 from 7.000 s to 7.500 s.'
     assert [evidence.text for evidence in judge(run, "recovery-time", max=0.1).evidence[1:]] == [expected]
     assert [evidence.text for evidence in judge(run, "downtime", max=0.1).evidence[1:]] == [expected]
 
@@ -120,15 +120,15 @@ def sentences(run, metric, **keys):
 @pytest.mark.parametrize(
     ("ending", "description"),
     [
-        (UNSENT, "never left the client (): clients of n1 were to ask n1"),
-        ((1200, "ok"), "got an answer after the timeout, in up to 1200 ms: clients of n1 asked n1"),
-        (QUICK_ERROR, 'failed with "connection-broken": clients of n1 asked n1'),
-        ((1, "fail"), "failed: clients of n1 asked n1"),
+        (UNSENT, "never left the client (): clients of n1 would have called n1"),
+        ((1200, "ok"), "got a response after the timeout, in up to 1200 ms: clients of n1 called n1"),
+        (QUICK_ERROR, 'failed with "connection-broken": clients of n1 called n1'),
+        ((1, "fail"), "failed: clients of n1 called n1"),
     ],
 )
 def test_a_missed_operation_is_described_by_how_it_ended(ending, description):
     run = RunBuilder().call(0, 20).call(1000, *ending)
-    expected = ["1 of 2 operations got no answer in time.", f"1 {description} at 1.000 s."]
+    expected = ["1 of 2 operations did not succeed in time.", f"1 {description} at 1.000 s."]
     assert sentences(run, "availability", min=1) == expected
 
 
@@ -140,7 +140,7 @@ def test_only_operations_beyond_the_limit_are_slow_and_the_middle_one_is_cited(i
     summary, group = judge(run, "latency-max", max=20).evidence
     assert summary.text.endswith("5 of 6 operations took longer than 20 ms.")
     assert summary.text.startswith("Without a rate") == is_closed_loop
-    assert group.text.startswith("5 got an answer, in up to 25 ms")
+    assert group.text.startswith("5 got a response, in up to 25 ms")
     assert [run.recording.operations[index].time for index in group.operations] == [300 * MS]
 
 
@@ -155,13 +155,13 @@ def test_a_count_for_the_whole_run_includes_the_grace_period(keys, counted):
 @pytest.mark.parametrize(
     ("routes", "at_ms", "description"),
     [
-        (["11"], 998, "n1 asked n1 at"),
-        (["11"], 999, "n1 asked n1, which was paused, at"),
-        (["11"], 2000, "n1 asked n1 at"),
-        (["11", "22"], 1500, "n1, n2 asked their own nodes, which were paused, at"),
-        (["11", "23"], 1500, "n1, n2 asked n1, n3 at"),
-        (["11", "21", "31", "41", "51"], 500, "n1, n2, n3, n4, n5 asked n1 at"),
-        (["11", "21", "31", "41", "51", "61"], 500, "6 nodes asked n1 at"),
+        (["11"], 998, "n1 called n1 at"),
+        (["11"], 999, "n1 called n1, which was paused, at"),
+        (["11"], 2000, "n1 called n1 at"),
+        (["11", "22"], 1500, "n1, n2 called their own nodes, which were paused, at"),
+        (["11", "23"], 1500, "n1, n2 called n1, n3 at"),
+        (["11", "21", "31", "41", "51"], 500, "n1, n2, n3, n4, n5 called n1 at"),
+        (["11", "21", "31", "41", "51", "61"], 500, "6 nodes called n1 at"),
     ],
 )
 def test_nodes_are_named_with_the_state_in_which_all_requests_found_them(routes, at_ms, description):
@@ -190,7 +190,7 @@ def test_anomalies_are_cited_only_from_the_selected_phase(metric, final_value, p
         run.call(at_ms + 20, 5, value=[key, None])
     for key in range(3):
         run.call(11_000 + 10 * key, 5, value=[key, final_value], final=True)
-    assert sentences(run, metric, max=0, phase=phase)[1].startswith(f"{count} got an answer")
+    assert sentences(run, metric, max=0, phase=phase)[1].startswith(f"{count} got a response")
 
 
 LEADER_CRASH = """

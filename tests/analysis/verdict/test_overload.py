@@ -52,13 +52,14 @@ def test_more_grace_is_advised_only_if_the_cause_of_the_overload_can_end():
     assert_says(overloaded(RecordingBuilder(GROWING_QUEUE, load_keys=("stages",)).calls(1)), "raise `grace`")
 
 
-@pytest.mark.parametrize(("successes", "reason"), [(0, None), (1, "only 1 of 11 operations were served in time")])
+@pytest.mark.parametrize(("successes", "reason"), [(0, None), (1, "only 1 of 11 operations succeeded in time")])
 def test_the_default_rate_is_not_blamed_if_the_system_never_responds(successes, reason):
     assert_says(overloaded(RecordingBuilder(default_rate=50).calls(successes).calls(10, TIMEOUT)), reason)
 
 
 @pytest.mark.parametrize(
-    ("conflicts", "successes", "reason"), [(10, 1, None), (11, 99, None), (11, 98, "11 of 109 operations got no lock")]
+    ("conflicts", "successes", "reason"),
+    [(10, 1, None), (11, 99, None), (11, 98, "11 of 109 operations failed to acquire a lock")],
 )
 def test_lock_conflicts_count_above_ten_and_above_a_tenth(conflicts, successes, reason):
     run = RecordingBuilder("@650 n1 decided cause=lock-timeout;" * conflicts, default_rate=50)
@@ -85,10 +86,10 @@ def test_failures_without_a_fault_count_for_a_service_or_the_default_rate(info, 
     [
         (0, 9, {"outcome": TIMEOUT}, None),
         (8, 2, {"outcome": TIMEOUT}, None),
-        (7, 3, {"outcome": "info:timeout"}, "only 7 of 10 operations were served in time"),
-        (7, 3, {"took_ms": 1001}, "only 7 of 10 operations were served in time"),
+        (7, 3, {"outcome": "info:timeout"}, "only 7 of 10 operations succeeded in time"),
+        (7, 3, {"took_ms": 1001}, "only 7 of 10 operations succeeded in time"),
         (5, 5, {"outcome": ERROR}, None),
-        (4, 6, {"outcome": ERROR}, "only 4 of 10 operations were served (write through n1: crash)"),
+        (4, 6, {"outcome": ERROR}, "only 4 of 10 operations succeeded (write through n1: crash)"),
         (1, 9, {"outcome": ERROR, "node": "n2"}, None),
     ],
 )

@@ -70,18 +70,18 @@ def test_waiting_is_advised_only_for_failures_that_a_start_up_can_explain(fault_
 
 
 def test_a_stepwise_run_has_no_time_of_a_fault_to_raise():
-    assert_says(reasons(started(is_stepwise=True).calls(1, ERROR)), "let `ready` answer")
+    assert_says(reasons(started(is_stepwise=True).calls(1, ERROR)), "let `ready` succeed")
 
 
 @pytest.mark.parametrize(
     ("fault_ms", "armed", "elected_ms", "reason"),
     [
         (1000, None, 1000 - NS, None),
-        (1000, None, 1000, "No node led"),
+        (1000, None, 1000, "There was no leader"),
         (20, None, 5000, None),
-        (20 + NS, None, 5000, "No node led"),
+        (20 + NS, None, 5000, "There was no leader"),
         (1000, 0, 5000, None),
-        (1000, 9, 5000, "No node led"),  # The trigger belongs to another fault.
+        (1000, 9, 5000, "There was no leader"),  # The trigger belongs to another fault.
         (20, None, None, "No node became leader"),
     ],
 )

@@ -196,7 +196,7 @@ BUSY = (
 HALF_COMMITTED = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
 WHY_BUSY = (
     "The machine was busy: n2 waited 230 ms, but workload.timeout allows only 20 ms. "
-    "Repeat with `chaosctl run --slowdown 18`."
+    "Rerun with `chaosctl run --slowdown 18`."
 )
 
 

@@ -111,7 +111,7 @@ def test_system_and_median_run_are_shown():
         "  Tested: raft (broken variant forgets), 3 nodes, clients that fail over, simulation, seeds from 0, "
         "200.0 seeds per second"
     )
-    assert lines[3:5] == ["  Faults that had an effect: crash 6,000", "  Changes of leader: 4,000"]
+    assert lines[3:5] == ["  Faults that had an effect: crash 6,000", "  Leader changes: 4,000"]
 
 
 def test_node_output_is_escaped():

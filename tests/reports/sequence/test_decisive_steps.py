@@ -6,7 +6,7 @@ from chaosctl.reports.sequence import tracing
 from chaosctl.reports.summary.summary import summary_of
 from tests.reports.sequence.rows import assert_has_rows, rows_as_text
 
-LATE_WRITE = [r"n.>n6 write, token \d+ \(delayed", r"n.>n6 write, token \d+ \(arrives only now", "n6 accepts"]
+LATE_WRITE = [r"n.>n6 write, token \d+ \(delayed", r"n.>n6 write, token \d+ \(arrives late", "n6 accepts"]
 
 BUGS = {
     "tcc/no-idempotence": ["n1>n2 confirm", "n2 confirms", "n2 crash", "n1>n2 confirm", r"n2 confirms \(again"],
@@ -17,16 +17,16 @@ BUGS = {
     "orders/sells-again": [r"n.>n. reserve", r"n.>n. reserve.*\(duplicate", "n. sells one", "n. sells one"],
     "orders/whole-stock": ["n. sells one, 0 left", "n. sells one, 0 left"],
     "raft-election/no-fence": LATE_WRITE,
-    "raft-election/half-quorum": [r"n.,n.>n2 vote yes.*\(not waited for"],
+    "raft-election/half-quorum": [r"n.,n.>n2 vote yes.*\(not awaited"],
     "eventual/ties-by-arrival": [r"n3>n1 hand off.*\[1\S* n3", r"n1>n3 hand off.*\[1\S* n1"],
     "ring/no-fence": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n2>n1 gossip"],
     "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
-    "leader-workers/no-epoch": ["n3 obeyed, epoch 2", r"n1>n3 assign, epoch 1 \(arrives only now", "n3 runs"],
+    "leader-workers/no-epoch": ["n3 obeyed, epoch 2", r"n1>n3 assign, epoch 1 \(arrives late", "n3 runs"],
     "message-transaction/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 end, commit", "n3 commits"],
     "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise log.*slots: 3", r"n1>\S+ accept slot 2"],
     "outbox/mark-first": ["n1 message done", "n1 crash"],
-    "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives only now", "n2 accepts 1.n1"],
+    "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives late", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],
     "split-brain/no-fence": [r"n4>\S+ fetch entries, term 13", r"n5>\S+ append, term 9 \(arrives", "n5>client ok"],
     "two-phase-commit/presume-commit": ["n2>n1 inquire", "n1 has no record, presumes commit", "n2 commits"],

@@ -59,7 +59,7 @@ FIGURES = {
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",
         "n2>n3 promise 1.n3",
         "n2 crash after sending promise; not on disk: promised",
-        r"n1>n2 accept 1.n1, value 1 \(arrives only now\)",
+        r"n1>n2 accept 1.n1, value 1 \(arrives late\)",
         "n1 sees value 1 chosen",
         "n3 sees value 2 chosen",
     ],
@@ -252,7 +252,7 @@ faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("end", "words"), [("", "n1 restart (by chaosctl: duration is over)"), ('restart_after = "500ms", ', "n1 restart")]
+    ("end", "words"), [("", "n1 restart (by chaosctl: duration elapsed)"), ('restart_after = "500ms", ', "n1 restart")]
 )
 def test_restart_is_ours_unless_the_file_has_it(simulated, end, words):
     text = CRASH.format(pattern="primary-backup", when='at = "1s"').replace('restart_after = "500ms", ', end)

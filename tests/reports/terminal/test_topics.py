@@ -12,7 +12,7 @@ from chaosctl.reports.summary.summary import summary_of
 from tests.reports.terminal.screens import first_screen
 
 POINTS = {
-    "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"leads \(term 2"],
+    "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"becomes leader \(term 2"],
     "leader and workers": [r"downtime +1\.\d+ s", "no standby", "crashes", "restarts", "assigns a task"],
     "split brain": [
         r"n5 acknowledges entry (\d+)",
@@ -21,10 +21,10 @@ POINTS = {
         "heals",
         "discards",
     ],
-    "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 leads", "n4 acknowledges"],
+    "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 becomes leader", "n4 acknowledges"],
     "BASE": ["reads stale", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
     "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
-    "TCC": ["served", "─►──✗│", "Try:", "no lock", "saves its decision", "─►──►│", "Cancel", "n2 releases"],
+    "TCC": ["succeeded", "─►──✗│", "Try:", "no lock", "saves its decision", "─►──►│", "Cancel", "n2 releases"],
     "message transaction": ["half message", "commits", "crashes", "restarts", "check-back", "commit", "delivers"],
     "local message table": ["writes a message", "commits", "crashes", "restarts", "the duplicate"],
     "Paxos": ["value 1 in ballot 1.n1", "rejected: ballot 1.n1", "1.n3 chooses value 3", "value 3 in ballot 2.n1"],

@@ -199,4 +199,4 @@ def test_a_fault_in_a_stage_without_load_tests_nothing(simulate):
     run = simulate(SINGLE, overrides=[load, crash])
 
     assert run.verdict == "unknown"
-    assert "No request was under way during any fault" in run.why
+    assert "No request was in flight during any fault" in run.why

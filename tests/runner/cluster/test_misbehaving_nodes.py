@@ -213,7 +213,7 @@ def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
     assert problem_counts(run) == {"n2": {"no-init-ok": 1}}
     assert "n1" in answering_nodes(run)
     assert run.verdict == "unknown"
-    assert "n2: it did not answer init" in run.why
+    assert "n2: it did not respond to init" in run.why
     assert "no response within 3 s" in problem_report(run)
 
 
@@ -299,5 +299,5 @@ def test_answers_with_a_wrong_in_reply_to_make_the_verdict_unknown(run_nodes):
     run = run_nodes("wrong-reply")
     count = sum(problems["never-asked"] for problems in problem_counts(run).values())
     assert run.verdict == "unknown"
-    assert f"{count} answers matched no request" in run.why
+    assert f"{count} responses matched no request" in run.why
     assert "in_reply_to" in run.why

@@ -68,7 +68,7 @@ def test_every_pattern_serves_the_default_rate(simulate, pattern):
         ("single", ["cpu.message=8ms"], "was overloaded"),
         ("leader-workers", [SLOW_TASKS, "disk.sync=3ms"], "grew steadily"),
         ("leader-workers", [SLOW_TASKS, "disk.sync=9ms", CRASH], "already overdue"),
-        ("two-phase-commit", ["network.latency=10ms"], "got no lock"),
+        ("two-phase-commit", ["network.latency=10ms"], "failed to acquire a lock"),
     ],
 )
 def test_overload_misses_a_threshold_only_at_a_rate_that_the_file_sets(simulate, pattern, limit, sign):

@@ -81,8 +81,8 @@ def test_the_report_counts_refusals_by_node(program, tmp_path):
     """Of 132 operations, 44 begin at each node. Those of n2 go on to n3, and then all go to n1."""
     (tmp_path / "keeper.toml").write_text(KEEPER)
     note = (
-        "Some nodes could not serve: n3 refused 88 of 88 operations, n2 44 of 44."
-        " Clients moved 88 operations to another node."
+        "Some nodes could not serve requests: n3 rejected 88 of 88 operations, n2 44 of 44."
+        " Clients retried 88 operations on another node."
     )
     for command in (["run", "--simulate", "--all", "keeper.toml"], ["report", "keeper"]):
         assert note in " ".join(program.run(*command).stdout.split())

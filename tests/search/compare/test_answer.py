@@ -46,7 +46,7 @@ def test_named_metrics_come_first_whatever_they_show():
     document = contention(named=["elections", "availability", "lost-writes"])
     assert sentences(document) == [
         "With hot=1, tcc had 11 successful elections, and xa 10 (medians of 10 seeds).",
-        "The medians of availability do not clearly differ. Any difference is tiny, or may be chance.",
+        "The medians of availability do not clearly differ. Any difference is negligible, or may be noise.",
         "lost-writes was not compared: fewer than two variants measured it.",
     ]
     rows = re.findall(r'<th scope="row">(\w+)', compare_page(document, {}))

@@ -83,7 +83,9 @@ def diagram_of(file):
 
 @pytest.mark.thorough
 def test_each_fault_that_is_left_is_shown():
-    faults, evidence = output_of("shrink storm.toml --seed 1 --limit 30").split("are left:")[1].split("evidence:")
+    faults, evidence = (
+        output_of("shrink storm.toml --seed 1 --limit 30").split("remaining faults:")[1].split("evidence:")
+    )
     assert re.findall(r'kind = "(\w+)"', faults) == ["crash"] * 6
     assert " read " in evidence
     assert diagram_of(Path("results/storm/shrink/seed-1.toml")).count(" crash") == 6

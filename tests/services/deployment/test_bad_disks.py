@@ -127,7 +127,7 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
     [
         ("flip", "ignores", "fail: set-full", "n2's file log has a bit flipped at offset"),
         ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
-        long("truncate", "ignores", "fail: set-full", "n2's file log is cut to"),
+        long("truncate", "ignores", "fail: set-full", "n2's file log is truncated to"),
         long("remove", "ignores", "fail: set-full", "n2's file log is removed"),
         long("flip", "exits", "pass", "n2 stayed down"),
         long("remove", "exits", "pass", "n2 stayed down"),

@@ -126,7 +126,7 @@ def report_of(*overrides):
 @pytest.mark.thorough
 def test_a_program_that_never_syncs_does_not_pass():
     assert "UNKNOWN" in report_of()
-    assert "saw no sync" in Path("results/disk/latest/verdict.json").read_text()
+    assert "saw no fsync" in Path("results/disk/latest/verdict.json").read_text()
 
 
 @pytest.mark.conformance

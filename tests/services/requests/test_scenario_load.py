@@ -99,7 +99,7 @@ def test_faults_between_the_requests_of_a_slow_scenario_prove_nothing(run):
     fault = 'faults=[{ kind = "pause", target = "api", at = "8s", duration = "10ms" }]'
     verdict = run(fault, "workload.rate=0.01", 'duration="9s"').verdict
     assert verdict.verdict == "unknown"
-    assert "No request was under way" in verdict.why
+    assert "No request was in flight" in verdict.why
 
 
 @pytest.mark.parametrize(

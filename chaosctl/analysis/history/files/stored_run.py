@@ -143,7 +143,7 @@ def require_whole_logs(folder: Path) -> None:
     if not isinstance(metadata, dict) or "declared" not in metadata:
         return
     if damage := _damaged_logs(folder, metadata):
-        raise BadInput(f"{folder}: {' '.join(damage)} Copy the whole run again, or repeat it.")
+        raise BadInput(f"{folder}: {' '.join(damage)} Copy the whole run again, or rerun it.")
 
 
 def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | None]:
@@ -199,12 +199,12 @@ def _parse_info(path: Path, declared: Any) -> RunInfo:
 def _read_run_json(folder: Path) -> dict[str, Any]:
     """Return the content of run.json, after checking that chaosctl wrote it in a format that this version reads."""
     if not folder.is_dir():
-        problem = "not a folder" if folder.exists() else "no such folder"
+        problem = "not a directory" if folder.exists() else "no such directory"
         raise BadInput(f"{folder}: {problem}")
 
     metadata = read_json(folder / RUN_FILE)
     if metadata is None:
-        raise BadInput(f"{folder}: not a run folder. It has no {RUN_FILE}.")
+        raise BadInput(f"{folder}: not a run directory. It has no {RUN_FILE}.")
     if not isinstance(metadata, dict) or "declared" not in metadata:
         raise invalid_file_error(folder / RUN_FILE, "not written by chaosctl: `declared` is missing.")
 
@@ -238,7 +238,7 @@ def _damaged_logs(folder: Path, metadata: dict[str, Any]) -> list[str]:
     for name in LOG_FILES:
         count = count_rows(safe_join(folder, name))
         if count is None:
-            sentences.append(f"{name} is cut off or damaged.")
+            sentences.append(f"{name} is truncated or corrupt.")
         elif name in written and count != written[name]:
             sentences.append(f"{name} has {count:,} {plural(count, 'row')}, but the run wrote {written[name]:,}.")
     return sentences

@@ -77,7 +77,7 @@ def test_a_truncated_line_marks_the_run_incomplete(run):
     recording = read_run(run).recording
     assert len(recording.operations) == 2
     assert not recording.complete
-    assert recording.notes == ["history.jsonl is cut off or damaged."]
+    assert recording.notes == ["history.jsonl is truncated or corrupt."]
 
 
 @pytest.mark.thorough
@@ -164,8 +164,8 @@ def test_a_folder_without_a_run_is_named(tmp_path):
     (tmp_path / "empty").mkdir()
     (tmp_path / "file").touch()
     assert "not a run" in read_error(tmp_path / "empty").what
-    assert "not a folder" in read_error(tmp_path / "file").what
-    assert "no such folder" in read_error(tmp_path / "nowhere").what
+    assert "not a directory" in read_error(tmp_path / "file").what
+    assert "no such directory" in read_error(tmp_path / "nowhere").what
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root reads everything")
