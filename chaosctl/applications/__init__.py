@@ -42,6 +42,6 @@ votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both i
 
 8. Report (`reports/`). The user reads this title, followed by the rows, the deciding statements and the usual remedy:
 
-       Acknowledged work is doubled. POST /votes/*, answered with 201: totals.votes rose by 2.
+       Acknowledged work is duplicated. POST /votes/*, with status 201: totals.votes rose by 2.
        Without a fault, it rises by 1.
 """

@@ -118,7 +118,7 @@ def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
         ("reset", "burst = 3", "when: is missing"),
         ("link-reset", 'from = "api", to = "dbb", duration = "1s"', 'Did you mean "db"'),
         ("link-reset", 'from = "api", to = "db", duration = "0s"', "more than 0"),
-        ("status", 'when = { message = "answer to POST /pay" }', "answers a call"),
+        ("status", 'when = { message = "answer to POST /pay" }', "responds to a call"),
         ("delay", AT_JOB, "amount: is missing"),
         ("hold", f'{AT_JOB}, until = "poll"', "until: "),
         ("hold", 'when = { message = "answer to POST /pay" }, until = "compensation"', "only a call has retries"),

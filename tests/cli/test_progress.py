@@ -49,7 +49,7 @@ def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, mo
     monkeypatch.setattr(running, "LONG_WAIT_S", 0.1)
     result = CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "forgets")), "--json", "--all"])
     assert result.stderr.splitlines().count("named: step 1 of 1, crash") == 1
-    assert "named: step 1 of 1, crash: waiting for n3 to name the leader, " in result.stderr
+    assert "named: step 1 of 1, crash: waiting for n3 to report the leader, " in result.stderr
     assert json.loads(result.stdout)
     assert "named:" not in CliRunner().invoke(app, ["run", str(write_followers(tmp_path, "always")), "--quiet"]).stderr
 

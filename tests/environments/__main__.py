@@ -29,7 +29,7 @@ DEBIAN_PYTHON = "/usr/bin/python3"
 HANG_TIMEOUT_S = 1800
 MAX_LOG_LINES = 40
 
-EVIDENCE = {"run": "✗ FAIL", "explore": "sent twice at once"}
+EVIDENCE = {"run": "✗ FAIL", "explore": "sent twice concurrently"}
 """What a command must print if it exits with 1, because a Python that crashes exits with 1 too."""
 
 

@@ -100,7 +100,7 @@ def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch,
     plan = drawn_plan(load_plan(write_service(), seed=1, overrides=[], simulate=False), seed=1, limit_s=0.01)
     recording = run_one(plan, tmp_path, simulate=False).recording
     assert [row.fault for row in step_rows(recording)] == ["step-1"]
-    assert "Not tried: the steps from step-2 on (the time of this run was used)." in untested_notes(recording)
+    assert "Not tried: the steps from step-2 on (this run reached its time limit)." in untested_notes(recording)
 
 
 # The tests below replay one real run with other verdicts, on a clock of their own.
@@ -162,7 +162,7 @@ def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has
     [plan] = runs.plans
     assert {"crash", "pause"} <= {fault.kind for fault in plan.experiment.faults}
     assert "Not tried: random steps" in result.stdout
-    assert "Not tried: crash points (to see the calls of a program" in result.stdout
+    assert "Not tried: crash points (to trace the system calls of a program" in result.stdout
 
 
 @pytest.mark.thorough

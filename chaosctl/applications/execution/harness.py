@@ -328,11 +328,11 @@ def _predicted(
 ) -> ScenarioRequest:
     """Return the request that an iteration will send after the answer to its current one. Raises Diverged."""
     if later not in first.templates:
-        raise Diverged(f"{later.name} cannot be sent before the answer to {first.name}")
+        raise Diverged(f"{later.name} cannot be sent before the response to {first.name}")
     try:
         http = predict(first.templates[later], playback.transcript(), donor)
     except Unpredictable as error:
-        raise Diverged(f"{later.name} cannot be sent ahead of its time: {later.scenario.explain(error)}") from None
+        raise Diverged(f"{later.name} cannot be sent early: {later.scenario.explain(error)}") from None
     return ScenarioRequest(
         later.label,
         later.program,

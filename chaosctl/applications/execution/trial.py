@@ -183,7 +183,7 @@ class TrialRunner:
                 run = self.harness.references_of(order)[0]
                 answer = run.answers[1]
                 if answer.status != second.status and (answer.is_refusal or answer.is_error):
-                    raise _Impossible(f"sent ahead of its time, {second.name} gets {answer.status}")
+                    raise _Impossible(f"sent early, {second.name} gets {answer.status}")
         # Restart the programs before a long outage. Some client libraries give up only at their first reconnection, as
         # in celery#8030, so a program that has reconnected in an earlier trial would hide the bug.
         if isinstance(trial.fault, CrashTrial) and trial.fault.restart_after.high >= OUTAGE_S and self.is_search:

@@ -88,4 +88,4 @@ class TrialScope(ApplicationScope[TrialExperiment]):
         if isinstance(trial, FailoverTrial) and not self.diagnostics.has_error_at(*path, "target"):
             system = self.experiment.system
             if len(system.replicas().get(trial.target, ())) < 2 or system.services[trial.target].kind:
-                self.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that one can take over.")
+                self.diagnostics.add((*path, "target"), "must be a program with `replicas`, so that it can fail over.")

@@ -256,7 +256,7 @@ class HoldTrial(TrialAtMessage):
     def _check_until(self) -> Self:
         is_answer = asked_label(self.when.message) != self.when.message  # `asked_label` removes "answer to".
         if self.until == "compensation" and is_answer:
-            raise ValueError('only a call has retries to hold. For an answer, write until = "timeout".')
+            raise ValueError('only a call has retries to hold. For a response, write until = "timeout".')
         return self
 
     def injected(self) -> Fault:

@@ -22,7 +22,7 @@ In the trial of `applications/__init__.py`, a vote got status 201 and raised the
 4. `rules/diagnosis.py` decides that its kind is "doubled", and that it is proven, because no work is missing.
    `wording/symptoms.py` puts that into words, which makes it a *symptom*:
 
-       Acknowledged work is doubled. POST /votes/*, answered with 201: totals.votes rose by 2.
+       Acknowledged work is duplicated. POST /votes/*, with status 201: totals.votes rose by 2.
        Without a fault, it rises by 1.
 
 5. `verdict/causes.py` gives it a cause, and all trials with that cause become one *finding*:
@@ -37,11 +37,11 @@ Search `rules/invariants.py` and `rules/race_invariants.py` for a few fixed word
 A title that only states a difference, as the one above does, or what "the failed attempt left", comes from
 `changes_match_an_ending`. Its parts lead further:
 
-    "Acknowledged work is doubled"    why this harm and no other: `harm_of` in `rules/harm.py`
-    "Without a fault", "Sent once"    the `Ending` that was closest: `TrialAnalysis.diffs` in `rules/endings.py`
-    "the failed attempt left"         why it counts as half done: `endings_around` in `rules/partial_work.py`
-    "it gave up", "looks aborted"     why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
-    "stays"                           why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
+    "Acknowledged work is duplicated"  why this harm and no other: `harm_of` in `rules/harm.py`
+    "Without a fault", "Sent once"     the `Ending` that was closest: `TrialAnalysis.diffs` in `rules/endings.py`
+    "the failed attempt left"          why it counts as half done: `endings_around` in `rules/partial_work.py`
+    "it aborted", "looks aborted"      why an abort may not leave that row: `Leftovers._grade` in `rules/leftovers.py`
+    "stays"                            why that status is unfinished: `unfinished_paths` in `rules/statuses.py`
 
 The files
 ---------

@@ -5,7 +5,7 @@ of the request without a fault. Each violated invariant then passes three stages
 
     anomaly      the evidence of a violation       the total rose by 2, and in the closest ending by 1
     diagnosis    its kind, and how certain it is   "doubled", proven
-    symptom      the words for the report          "Acknowledged work is doubled. ..."
+    symptom      the words for the report          "Acknowledged work is duplicated. ..."
 
 The result is never stored with the trial. Every report computes it again, from the recording alone.
 """
@@ -164,13 +164,13 @@ def _remarks(analysis: TrialAnalysis) -> Iterator[str]:
     if analysis.closest:
         yield from analysis.closest.remarks
     if trial.race and any(answer.is_error for answer in trial.answers):
-        yield "a race ends with a server error, but the data is right"
+        yield "a race ends with a server error, but the data is correct"
     if trial.scenario.has_timed_out:
-        yield "the scenario's assertions did not count, because chaosctl kept an answer for longer than it waits"
+        yield "the scenario's assertions did not count, because chaosctl held a response past its timeout"
     if trial.scenario.has_unfinished_answer:
         yield (
-            "the scenario's failure did not count, because the application had answered that its work was still "
-            "under way"
+            "the scenario's failure did not count, because the application had responded that its work was still "
+            "in progress"
         )
     if trial.scenario.fails_if_repeated:
         yield "the scenario's assertions did not count after a retry, because any second request fails them"

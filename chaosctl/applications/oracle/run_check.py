@@ -36,10 +36,10 @@ from chaosctl.applications.reference.behavior import ReferenceBehavior
 
 EFFECT_BY_HARM = {
     DataHarm.LOST: "with acknowledged work lost",
-    DataHarm.DOUBLED: "with acknowledged work doubled",
+    DataHarm.DOUBLED: "with acknowledged work duplicated",
     DataHarm.WRONG: "with wrong data after an acknowledged request",
     DataHarm.NOT_ATOMIC: "with a failed request partially applied",
-    DataHarm.OVERCOMPENSATED: "with more undone than had been done",
+    DataHarm.OVERCOMPENSATED: "with more rolled back than was applied",
     None: "with an outcome that no reference run had",
 }
 
@@ -47,7 +47,7 @@ EFFECT_BY_HARM = {
 class Changes:
     """Gives the verdict of the oracle on the trials of one run. `DESCRIPTIONS` has the text for users."""
 
-    harm = Harm("work lost or doubled", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("work lost or duplicated", counted_as=("lost-writes",), is_main=False)
     timing = Timing.END_OF_RUN
     needs = ()
 
@@ -107,7 +107,7 @@ def _pass_if_tested(reference: ReferenceBehavior, recording: Recording) -> Check
         return untested(reason)
     # A failover has a second record, its follow-up, and counts once.
     count = sum(not trial.is_follow_up for trial in injected)
-    why = f"{count_text(count, 'trial')} ended as without a fault, or undone."
+    why = f"{count_text(count, 'trial')} matched a fault-free run, or rolled back."
     return passed(" ".join([why, *failover_remarks(injected, reference.warm_up)]), trials=count)
 
 
@@ -120,7 +120,7 @@ def _why_untested(reference: ReferenceBehavior, injected: list[Trial], recording
         if trial.observation.read_error:
             return f"The changes could not be read: {trial.observation.read_error}"
     if not injected:
-        return f"The trial did not happen: {trials[0].not_injected_reason}."
+        return f"The trial was not injected: {trials[0].not_injected_reason}."
     requests = list(chain.from_iterable(trial.requests for trial in injected))
     coverage = WriteCoverage(recording.info.contract.ignored_changes)
     coverage.add(reference, requests, injected)

@@ -19,7 +19,7 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
         requests = _requests_named(options.only, warm_up.requests)
         other_requests = [each.name for each in warm_up.requests if each not in requests and not each.is_safe]
         if other_requests:
-            notes.append(f"Requests that --only leaves out: {join_names(other_requests)}.")
+            notes.append(f"Requests that --only excludes: {join_names(other_requests)}.")
     left_out_services = [name for name, service in warm_up.services.items() if service.role == "left out"]
     if left_out_services:
         notes.append(f"Services with leave_out: {join_names(left_out_services)}.")

@@ -27,7 +27,7 @@ class ReferenceRunEnded(RunnerEvent):
     def __post_init__(self) -> None:
         run = self.reference_run
         if not run.requests or len(run.requests) != len(run.answers):
-            raise ValueError("a reference run needs requests, and one answer for each")
+            raise ValueError("a reference run needs requests, and one response for each")
 
 
 class RestartObserved(RunnerEvent):
@@ -61,4 +61,4 @@ class TrialEnded(TrialEvent):
 
     def __post_init__(self) -> None:
         if self.trial.race and len(self.trial.answers) > 2:
-            raise ValueError("a race has at most two answers")
+            raise ValueError("a race has at most two responses")

@@ -171,7 +171,7 @@ class ApplicationExploration(msgspec.Struct, kw_only=True):
     tried: int
     """The number of trials that happened."""
     not_tried: dict[str, list[str]] = {}
-    """The other trials of the plan, by a reason such as "did not run, because --time was over"."""
+    """The other trials of the plan, by a reason such as "did not run, because --time was reached"."""
     resume_command: str = ""
     """The command that continues a search that was cut short."""
     endings: dict[str, int] = {}

@@ -78,7 +78,7 @@ class HoldResult(FrozenRecord, frozen=True, kw_only=True):
     hung_s: float = 0.0
     """How long a program waited for a stub, if it never gave up."""
     not_outlasted: str = ""
-    """Why the hold did not outlast what it waited for, such as "lock lasts 600 s, and was not outlasted", or ""."""
+    """Why the hold did not outlast what it waited for, such as "lock has a TTL of 600 s, and did not expire", or ""."""
     expired_lock: str = ""
     """The lock that the hold has outlasted."""
     has_stale_write: bool = False

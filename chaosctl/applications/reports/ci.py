@@ -101,7 +101,7 @@ def _why_unknown(request: TriedRequest, findings: list[Finding]) -> str:
     if request.left:
         return f"{count_text(request.left, 'trial')} did not run."
     if not (request.faults or request.races):
-        return "No trial has happened."
+        return "No trial was injected."
     return ""
 
 

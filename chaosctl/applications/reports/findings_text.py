@@ -57,7 +57,7 @@ def render(
     for heading, sentences in sections(exploration, show_all=show_all):
         lines += ["", heading, *_wrap_indented(sentences, width)]
     if exploration.resume_command:
-        lines += ["", f"Go on with: {printable(exploration.resume_command, MAX_COPIED_CHARS)}"]
+        lines += ["", f"Resume with: {printable(exploration.resume_command, MAX_COPIED_CHARS)}"]
     return "\n".join([*lines, "", printable(str(folder))])
 
 
@@ -76,7 +76,7 @@ def summary(exploration: ApplicationExploration) -> Iterator[str]:
     yield f"chaosctl ran {exploration.tried} of {trials} for {requests} in {exploration.wall_s:.0f} s{workers}."
     yield from _other_trials(exploration)
     if any(exploration.endings.values()):
-        yield "Endings: {}.".format(", ".join(f"{name} {count}" for name, count in exploration.endings.items()))
+        yield "Outcomes: {}.".format(", ".join(f"{name} {count}" for name, count in exploration.endings.items()))
         if (others := exploration.tried - sum(exploration.endings.values())) > 0:
             yield f"{count_text(others, 'trial')} compared no rows. A burst of resets tests only the recovery."
 
@@ -91,7 +91,7 @@ def tried_rows(exploration: ApplicationExploration) -> list[tuple[str, ...]]:
 def where_to_look(finding: Finding) -> Iterator[str]:
     """Yield the statements, the stack traces and the remedy as lines of text."""
     if finding.statements:
-        yield f"{finding.commits} The deciding statements:".lstrip()
+        yield f"{finding.commits} The relevant statements:".lstrip()
     for each in finding.statements:
         yield f"  {each.sender} -> {each.receiver}: {each.text}" + (f"  [{each.note}]" if each.note else "")
     for trace in finding.stacks:
@@ -120,9 +120,9 @@ def place_of(frame: StackFrame) -> str:
 
 def advice(finding: Finding) -> Iterator[str]:
     if not finding.stacks and (finding.ignore or not finding.question):
-        yield "No line of code is known. That needs a stack trace of Python or Node, on stdout or stderr."
+        yield "No source location is known. That needs a Python or Node stack trace on stdout or stderr."
     if finding.remedy:
-        yield f"The usual remedy: {finding.remedy}"
+        yield f"The usual fix: {finding.remedy}"
 
 
 def explanation(finding: Finding) -> Iterator[str]:
@@ -140,7 +140,7 @@ def explanation(finding: Finding) -> Iterator[str]:
 def lines_to_copy(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield the command that runs the regression test of a finding, and the lines that accept it, with headings."""
     if finding.file:
-        yield "It happened again on new servers. Repeat it", rerun_command(finding.file)
+        yield "Reproduced on fresh servers. Rerun it", rerun_command(finding.file)
     if finding.ignore:
         yield "If yes, set in [expect]", answer_line("matters", finding.matters)
         yield "If no, set in [expect]", answer_line("ignore", finding.ignore)

@@ -42,7 +42,7 @@ def unpack(ended: InstanceEnded, results: Path, name: str) -> InstanceEnded:
             folder = create_run_folder(results, name, seed, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
             _extract(tar, folder)
     except (tarfile.TarError, EOFError, ValueError, OSError) as error:
-        raise RunError(f"a worker has returned a damaged run: {error}") from error
+        raise RunError(f"a worker has returned a corrupt run: {error}") from error
     failure = ended.failure
     if failure:  # The worker's error may name files of the run, which are here now.
         failure = replace(failure, error=failure.error.replace(ended.folder, str(folder)))
@@ -57,7 +57,7 @@ def _extract(tar: tarfile.TarFile, folder: Path) -> None:
     for member in tar:
         path = (folder / member.name).resolve()
         if not path.is_relative_to(folder.resolve()):
-            raise ValueError(f"{member.name} is outside its folder")
+            raise ValueError(f"{member.name} is outside its directory")
         if member.isdir():
             path.mkdir(parents=True, exist_ok=True)
         elif member.isfile() and (content := tar.extractfile(member)):

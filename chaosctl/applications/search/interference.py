@@ -131,7 +131,7 @@ class InterferenceGuard:
         if remaining_count < self._pool.max_workers:
             self._pool.max_workers = remaining_count
             # `record.workers` is the most instances that have run trials at the same time.
-            verb = "went on" if self._record.workers > remaining_count else "ran"
+            verb = "continued" if self._record.workers > remaining_count else "ran"
             self._bookkeeper.remark(f"Only {count_text(remaining_count, 'instance')} of the application {verb}: {why}.")
 
     def _take_back_results(self, workers: list[Worker], since_s: float) -> None:

@@ -88,7 +88,7 @@ class LocalInstance:
                     failure = report
                 listener(report)
         if status := self._process.wait():
-            how = "was frozen" if self._is_frozen else f"ended with status {status}"
+            how = "was frozen" if self._is_frozen else f"exited with status {status}"
             failure = Failed(f"the process that ran the application {how}.")
         self._has_ended.set()
         self._watchdog.join()

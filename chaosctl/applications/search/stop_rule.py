@@ -56,11 +56,11 @@ class StopRule:
         if self.allowed_count() == 0:
             return StopReason("--limit was reached")
         if self._is_time_over():
-            return StopReason("--time was over")
+            return StopReason("--time was reached")
         if self._pool.has_given_up(Duty.PLAN) and not self._pool.active(Duty.PLAN):
             return StopReason(f"{len(self._pool.failed(Duty.PLAN))} instances of the application failed")
         if self.is_verdict_due():
-            text = f"a bug was confirmed, and {MAX_TOTAL_MINUTES_WITH_BUG} min were over"
+            text = f"a bug was confirmed, and {MAX_TOTAL_MINUTES_WITH_BUG} min had elapsed"
             return StopReason(text, stops_repetitions=True)
         if self._may_end_early and self.since_first_trial_s() >= MAX_TRIAL_MINUTES_WITH_SUSPECTS * 60:
             certain = [each for each in self._pool.suspects() if not each.symptom.doubt]

@@ -98,7 +98,7 @@ class ExternalCommand(msgspec.Struct, frozen=True):
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise Refused(f"{self.name} did not end within {self.timeout_s:g} s.") from error
+            raise Refused(f"{self.name} did not finish within {self.timeout_s:g} s.") from error
         except OSError as error:
             raise Refused(f"{self.name} cannot start: {error.strerror}.") from error
 

@@ -223,7 +223,7 @@ class SystemDriver:
             # A refusal without an error code counts as an outage. For these operations the user may have meant a
             # healthy "no", as for a lock that is held. We cannot know, so we only add advice.
             if self._user_file and refused.has_default_code and operation["type"] in CONDITIONAL_OPERATIONS:
-                raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
+                raise Refused(f"{refused}; if this is not an outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
 
     def answer_query(self, request: QueryRequest) -> None:

@@ -68,14 +68,14 @@ PREVENTED = GuardNotice("stop", "{node} tried to reach {address}, outside the ex
 CONNECTED = GuardNotice(
     "stop", "{node} reached {address}, outside the experiment, and may have changed data. " + _ADVICE
 )
-PEER = GuardNotice("gap", "{node} is connected to {address}, past chaosctl and its faults.")
+PEER = GuardNotice("gap", "{node} is connected to {address}, bypassing chaosctl and its faults.")
 ALLOWED = GuardNotice("note", "{node} is connected to {address}, which system.allow permits. No fault applies there.")
 UNREADABLE = GuardNotice(
-    "note", "chaosctl may not inspect a process of {node}, so it could not keep it from real servers."
+    "note", "chaosctl cannot inspect a process of {node}, so it could not isolate it from real servers."
 )
 UNGUARDED = GuardNotice(
     "note",
-    "On this machine, chaosctl cannot keep your programs from real servers, such as one at localhost:6379. "
+    "On this machine, chaosctl cannot isolate your programs from real servers, such as one at localhost:6379. "
     "It stops when it sees such a connection, but can miss a short one. It does not check the scenario.",
 )
 

@@ -217,7 +217,7 @@ class Program(System):
         document = parse_body(response.body)
         self.leader_answer = request.compared_values(document, values)
         exchange = Exchange(
-            request, values, response.status, response.body, document, summarize=lambda: "leader: not known"
+            request, values, response.status, response.body, document, summarize=lambda: "leader: unknown"
         )
         if exchange.matches(request.matchers.indeterminate):
             raise Indeterminate(exchange.summary)

@@ -74,7 +74,7 @@ class ServicePrograms:
             return
         cause = f"by signal {-status}" if status < 0 else f"with status {status}"
         advice = "; it must stay in the foreground, or have `once = true`" if status == 0 else ""
-        exit_adapter(f"the service ended {cause}{advice}", 1 if status < 0 else status, prefix=SERVICE_EXIT_PREFIX)
+        exit_adapter(f"the service exited {cause}{advice}", 1 if status < 0 else status, prefix=SERVICE_EXIT_PREFIX)
 
 
 def abort_run(reason: str) -> NoReturn:

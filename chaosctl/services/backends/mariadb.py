@@ -201,7 +201,7 @@ class MariaDbDialect:
                 if gid not in self.in_doubt(session):
                     return False
             if time.monotonic() > deadline:
-                raise ConnectionLost(f"the connection that prepared {gid} does not end")
+                raise ConnectionLost(f"the connection that prepared {gid} does not close")
             time.sleep(POLL_S)
 
     @_translate_errors()
@@ -234,7 +234,7 @@ def _kill_other_connections(session: Session, deadline: float) -> None:
             with suppress(pymysql.err.OperationalError):  # It has ended by itself.
                 session.run(f"KILL {int(thread_id)}")
         if time.monotonic() > deadline:
-            raise ConnectionLost(f"{len(others)} connections of earlier incarnations do not end")
+            raise ConnectionLost(f"{len(others)} connections of earlier incarnations do not close")
         time.sleep(POLL_S)
 
 
@@ -248,7 +248,7 @@ def _wait_until_detached(session: Session, deadline: float) -> None:
             return
         if time.monotonic() > deadline:
             raise ConnectionLost(
-                f"InnoDB does not release the transactions of {len(closed_holder_ids)} connections that ended"
+                f"InnoDB does not release the transactions of {len(closed_holder_ids)} closed connections"
             )
         time.sleep(POLL_S)
 

@@ -52,4 +52,4 @@ def translate_errors() -> Iterator[None]:
     except (OSError, RedisConnectionError, RedisTimeoutError) as error:
         raise ConnectionLost(str(error)) from error
     except RedisError as error:
-        raise ConnectionLost(f"Redis refuses: {error}") from error
+        raise ConnectionLost(f"Redis returned an error: {error}") from error

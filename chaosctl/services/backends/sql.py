@@ -115,7 +115,7 @@ class SqlDatabase:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
         except ConnectionLost as lost:
             transaction.connection.abandon()
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is unavailable: {lost}") from lost
 
     # Plain transactions
 
@@ -130,7 +130,7 @@ class SqlDatabase:
         try:
             return await self._transaction_pool.acquire(self.dialect.begin, gid, self._server_lock_timeout_s())
         except ConnectionLost as lost:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is unavailable: {lost}") from lost
 
     async def _commit(self, transaction: "SqlTransaction") -> None:
         """Commit the writes and the held events, and send those events."""
@@ -175,7 +175,7 @@ class SqlDatabase:
         except StatementRejected as rejection:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, str(rejection)) from rejection
         except ConnectionLost as lost:
-            why = f"the database was gone before it had committed: {lost}"
+            why = f"the database became unavailable before it had committed: {lost}"
             if not event_keys:  # No row can show whether it committed, so the outcome is indeterminate.
                 raise RpcError(ErrorCode.CRASH, why) from lost
             await self._kill_other_connections()  # The COMMIT may still be running.

@@ -62,7 +62,7 @@ class StreamBroker:
             await connection.call(publish, queue, name, payload)
         except ConnectionLost as lost:
             connection.abandon()
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the message broker is gone: {lost}") from lost
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the message broker is unavailable: {lost}") from lost
         self._idle.append(connection)
 
         await self._incarnation.points.reach(crash_point.post)

@@ -55,7 +55,7 @@ def unsafe_settings(service: ComposeService, project: ComposeProject) -> Iterato
             with_sockets += [mount] if _has_sockets(mount) else []
     empty_volumes = json.dumps([str(mount.target) for mount in with_sockets])  # Each replaces the mount at its target.
     for mount in with_sockets:
-        text = f"mounts {mount.source}, where sockets of this machine are"
+        text = f"mounts {mount.source}, which contains sockets of the host"
         yield UnsafeSetting(text, ("services", service.name, "volumes"), empty_volumes)
 
 

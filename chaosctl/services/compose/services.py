@@ -150,7 +150,7 @@ def _advice_to_apply(remedies: Remedies, system: TomlTable, folder: Path) -> str
         steps.append(f"Then run: {_command_with(settings)}")
         steps.append("If a tool cannot run that way, and your application does not need it, add it to `system.skip`.")
     else:
-        steps.append(f"To leave out what is unsafe, run: {_command_with(settings)}")
+        steps.append(f"To skip the unsafe services, run: {_command_with(settings)}")
     return "\n  ".join(steps)
 
 

@@ -24,7 +24,7 @@ It tests the services of your Compose file.
   Find bugs:     chaosctl explore {STARTER_FILE}"""
 
 _WORKLOAD = """\
-# allow = ["api.example.com:443"]  # Calls to other outside addresses are refused.
+# allow = ["api.example.com:443"]  # Calls to other external addresses are blocked.
 
 [workload]
 # Any command that sends requests to $BASE_URL, such as ["pytest", "tests/test_checkout.py"]. It runs many times,
@@ -33,7 +33,7 @@ scenario = ["curl", "--fail", "--request", "POST", "{url}/orders/{id}"]
 
 [expect]
 # Let the scenario assert what must be true, and name the tables or columns in which a difference fails,
-# such as ["orders", "users.balance"]. Any other difference is only to review.
+# such as ["orders", "users.balance"]. Any other difference is only flagged for review.
 matters = []
 """
 
@@ -58,7 +58,7 @@ def compose_starter(file: Path) -> dict[Path, str]:
     lines = [f"# {reason}" for reason in remedies.reasons]
     lines += [f"skip = {toml_text(remedies.skipped)}  # Services that do not start.", _WORKLOAD, "[system.services]"]
     lines += _entry_lines(derived)
-    lines.append("# chaosctl has recognised the following. To overrule a line, remove its # and change it.")
+    lines.append("# chaosctl has recognised the following. To override a line, uncomment and edit it.")
     for name, service in derived.items():
         table = service.table
         keys = [key for key in ("kind", "once", "stub") if key in table]

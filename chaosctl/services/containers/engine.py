@@ -45,9 +45,9 @@ def connect_to_engine() -> Engine:
         return docker.APIClient(address, version="auto", max_pool_size=MAX_PARALLEL_CALLS)
     except PermissionError:
         advice = "Join its group with `sudo usermod -aG docker $USER`, and log in again."
-        raise MissingRequirement(f"You may not use the Docker engine at {path}. {advice}") from None
+        raise MissingRequirement(f"You have no permission to use the Docker engine at {path}. {advice}") from None
     except (OSError, docker.errors.DockerException):
-        raise MissingRequirement(f"No Docker engine answers at {path}. Start Docker, or set DOCKER_HOST.") from None
+        raise MissingRequirement(f"No Docker engine responds at {path}. Start Docker, or set DOCKER_HOST.") from None
 
 
 @contextmanager

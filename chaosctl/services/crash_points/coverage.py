@@ -68,7 +68,7 @@ class PointCoverage:
                 still_due.append(point)
 
         if missed:
-            yield "Seen but not tried, because they did not come again:"
+            yield "Seen but not tried, because they were not reached again:"
             yield from self._by_file(missed)
         if still_due:
             yield "Seen but not tried, for lack of time:"
@@ -76,7 +76,7 @@ class PointCoverage:
         if writes_and_syncs:
             count = len(writes_and_syncs)
             files = abbreviate(sorted({point.step.path for point in writes_and_syncs}))
-            yield f"Seen but not tried: {count} points at writes and syncs of {files}. They need more --time."
+            yield f"Seen but not tried: {count} points at writes and fsyncs of {files}. They need more --time."
 
     def _untried_tears(self, tried: set[CrashPoint]) -> Iterator[str]:
         """Yield the files in which no write was torn, and the ways to tear a write that chaosctl lacks."""
@@ -98,8 +98,8 @@ class PointCoverage:
         yield "Not tried: losing a new or renamed file after a later fsync, which on ext4 also saves its directory."
 
     def _by_file(self, points: Sequence[CrashPoint]) -> Iterator[str]:
-        """Yield a list item for each file, such as "- log: truncate; in the recovery: rename to log.old"."""
-        # The calls by file, and then by occasion, such as "in the recovery: ". The occasion of the load is "".
+        """Yield a list item for each file, such as "- log: truncate; during recovery: rename to log.old"."""
+        # The calls by file, and then by occasion, such as "during recovery: ". The occasion of the load is "".
         files: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
         for point in sorted(points, key=lambda each: (each.step.phase, each.action)):
             step = point.step
@@ -107,7 +107,7 @@ class PointCoverage:
             sides = sides_of(step, has_power_cuts=not self.why_no_power_cuts)
             if any(point._replace(side=side) not in points for side in sides):
                 call += " (only before)" if point.side == "pre" else " (only after)"
-            occasion = {RECOVERY: "in the recovery: ", STOP: "in a clean stop: "}.get(step.phase, "")
+            occasion = {RECOVERY: "during recovery: ", STOP: "in a clean stop: "}.get(step.phase, "")
             if point.action and not occasion:
                 occasion = f'in "{point.action}": '
             file = f"{step.path} of {point.service}" if self.has_several_services else step.path
@@ -125,7 +125,7 @@ class PointCoverage:
                 paths[mechanism].append(path)
         for mechanism, files in paths.items():
             what = f"writes to {abbreviate(files)}" if files else "what the service may do to its files"
-            yield f"Not seen: {what} through {mechanism}, because that takes no call at which chaosctl could crash it."
+            yield f"Not seen: {what} through {mechanism}, because that involves no system call to crash at."
         if not points:
             yield "No crash point was found, because chaosctl saw no call that changes a file in {data}."
         # A file step with a `phase` happened in a recovery or a clean stop, and so not while the service ran.

@@ -95,7 +95,7 @@ class ServiceAdministrator:
                 error = member.action_errors.pop(number)
                 error = "" if member.is_exiting else error  # A fault has asked the node to stop.
             elif self._clock.now_ns() > start_ns + to_ns(action.timeout) + REPORT_MARGIN_NS:
-                error = f"it did not end within its `timeout` of {action.timeout:g} s"
+                error = f"it did not finish within its `timeout` of {action.timeout:g} s"
             else:
                 return False
 

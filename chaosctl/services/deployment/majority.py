@@ -73,7 +73,7 @@ class Majority:
         def serves_nothing() -> bool:
             return all(self._served_ns.get(node, 0) < fault.time + FAULT_ONSET_NS for node in others)
 
-        parts.journal.activity.wait_for(f"an answer without {abbreviate(sorted(away))}", parts.recovery_timeout_ns)
+        parts.journal.activity.wait_for(f"a response without {abbreviate(sorted(away))}", parts.recovery_timeout_ns)
         await parts.clock.wait_while(serves_nothing, timeout_ns=parts.recovery_timeout_ns)
         if serves_nothing():
             self.has_missed_answer = not others.isdisjoint(self._earlier_absent)

@@ -39,7 +39,7 @@ class MigrationWatcher:
             for name, member in self._possible_migrations.items():
                 if member.has_finished:
                     setting = f"system.services.{name}.once=true"
-                    reason = f"{name} has ended with status 0 before any fault, so it needs {setting}."
+                    reason = f"{name} exited with status 0 before any fault, so it needs {setting}."
                     raise NeedsSetting(reason, "Write that in the file, or after --set.", setting)
             await trio.sleep(FINISH_POLL_S)
 

@@ -93,7 +93,7 @@ class SoleCopy:
     async def _read_from_other_majority(self) -> None:
         """Read the data back as soon as the nodes serve, because those that return later could repair the loss."""
         tally = self._clients.tally
-        self._journal.activity.wait_for("the other majority to serve", 2 * MAX_RETURN_NS)
+        self._journal.activity.wait_for("the other majority to serve requests", 2 * MAX_RETURN_NS)
         await self._clock.wait_while(self._members.is_any_starting, timeout_ns=MAX_RETURN_NS)
         await self._clients.finish_earlier_operations()
         enough = tally.answered + PARALLEL_PROBES

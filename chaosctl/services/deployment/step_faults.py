@@ -87,7 +87,7 @@ class StepFaults:
     async def _run_until_leaders_react(self, fault: FaultTable) -> None:
         planned = await self._apply_until_it_may_end(fault)
         if isinstance(fault, Disk) and fault.adaptive and not self._schedule.has_effect(planned):
-            self._journal.event(NotTried, fault=planned.name, why="chaosctl saw no sync of its target meanwhile")
+            self._journal.event(NotTried, fault=planned.name, why="chaosctl saw no fsync by its target meanwhile")
         self._schedule.end(planned)
 
     async def _run_until_majority_serves(self, fault: FaultTable) -> None:
@@ -116,7 +116,7 @@ class StepFaults:
         """Crash the leader. Then crash its successor just as the old leader restarts, so that it cannot catch up."""
         absence = await self._apply_until_it_may_end(first)
         if self._leaders.has_missed_failover:
-            self._journal.event(NotTried, fault=second.name or "", why=f"no node took over in {first.name}")
+            self._journal.event(NotTried, fault=second.name or "", why=f"no new leader was elected in {first.name}")
             self._schedule.end(absence)
             return
         # A second try rests before each fault, so the surviving nodes get a rest after the failover too.
@@ -165,7 +165,7 @@ class StepFaults:
         # On a busy machine, the writes may not have reached their sync yet. Wait until one has, or all have ended.
         await self._clock.wait_while(lambda: self._clients.pending_probes > 0 and not self._schedule.has_effect(stall))
         if disk.adaptive and not self._schedule.has_effect(stall):
-            self._journal.event(NotTried, fault=stall.name, why="chaosctl saw no sync after the last writes")
+            self._journal.event(NotTried, fault=stall.name, why="chaosctl saw no fsync after the last writes")
 
         crash = self._aim_at_old_leader(crash, leader)
         # Let the syncs of the other nodes go on right after the kill: the timer runs as soon as the next line waits.

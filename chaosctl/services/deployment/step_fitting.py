@@ -31,7 +31,7 @@ A fault must outlast the timers of every node. Twice the time of a failover is e
 timers. Long timers vary less, so they do not need the full doubling.
 """
 
-CANNOT_HOLD_SYNCS = "to hold syncs, chaosctl needs seccomp's user notifications"
+CANNOT_HOLD_SYNCS = "to delay fsyncs, chaosctl needs seccomp's user notifications"
 
 
 class StepFitter:

@@ -27,7 +27,7 @@ RESTART_MAJORITY_STEP = "restart-majority"
 RESTART_IN_PARTITION_STEP = "restart-in-partition"
 POWER_CUT_STEP = "power-cut"
 
-_ONLY_BETWEEN_SERVICES = "the default faults hit only links between services"
+_ONLY_BETWEEN_SERVICES = "the default faults affect only links between services"
 _NEEDS_STREAMS = 'it needs network = "streams"'
 _LEAVE_OUT = "the file says leave_out = true"
 
@@ -117,7 +117,7 @@ def _of_failovers(experiment: ServiceExperiment, *, elects: bool) -> dict[str, s
     if not failover_peers(experiment):
         reasons["miss-election"] = "it needs three nodes that elect among themselves"
     if system.compose:
-        reasons["stall-leader-disk"] = "chaosctl cannot hold the syncs of a container"
+        reasons["stall-leader-disk"] = "chaosctl cannot delay the fsyncs of a container"
     return reasons
 
 
@@ -132,7 +132,7 @@ def _of_forgotten_terms(system: ServiceSystem, promises: Collection[str]) -> dic
     reasons: dict[str, str] = {}
     for stop, steps in steps_by_stop.items():
         if system.has_terms and not gets_data_folder:
-            reasons |= dict.fromkeys(steps, "the nodes get no {data} folder in which to keep their terms")
+            reasons |= dict.fromkeys(steps, "the nodes get no {data} directory in which to persist their terms")
         elif why := why_loss_is_allowed(stop, promises):
             reasons |= dict.fromkeys(steps, why)
     return reasons

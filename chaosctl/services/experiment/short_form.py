@@ -21,7 +21,7 @@ def expand_short_form(data: TomlTable, diagnostics: Diagnostics) -> None:
         return
     table = system.pop("service")
     if "services" in system:
-        diagnostics.add(_SHORT_PATH, "cannot stand beside `services`. Give it a name there.", at_key=True)
+        diagnostics.add(_SHORT_PATH, "cannot be combined with `services`. Give it a name there.", at_key=True)
         return
     system["services"] = {SINGLE_SERVICE_NAME: table}
 

@@ -37,8 +37,8 @@ async def watch_for_direct_connections(
             for source, port in await trio.to_thread.run_sync(looks.__next__):
                 dest = node_by_inside_port.get(port, source)
                 if dest != source:
-                    advice = "Let nodes tell others the address of {self}, not of {listen}."
-                    run.report(dest, f"{source} reached {dest} past all faults. {advice}")
+                    advice = "Make nodes advertise the address of {self}, not of {listen}."
+                    run.report(dest, f"{source} reached {dest}, bypassing all faults. {advice}")
 
 
 def poll_intervals_s() -> Iterator[float]:

@@ -46,7 +46,7 @@ MAX_QUEUE_S = 0.5
 """Packets that would queue longer at a slow link are dropped, as by a router, so that TCP slows down."""
 
 SWITCH_EXITED_MESSAGE = (
-    "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
+    "the process that forwards packets between the nodes exited unexpectedly. See stderr for its error."
 )
 
 
@@ -89,7 +89,7 @@ class SwitchedNetwork(Carrier):
             on_error.push(self)
             reply = self._request(self._setup)
             if isinstance(reply, SetupFailed):
-                raise RunError(f"cannot make a network for each node: {reply.reason}")
+                raise RunError(f"cannot create a network for each node: {reply.reason}")
             on_error.pop_all()
         self.namespaces = reply.namespaces
         return self
@@ -139,4 +139,4 @@ class SwitchedNetwork(Carrier):
                 return self._pipe.recv()
         except (EOFError, ConnectionError) as error:
             raise RunError(SWITCH_EXITED_MESSAGE) from error
-        raise RunError(f"the process that carries packets did not answer within {SWITCH_TIMEOUT_S:g} s.")
+        raise RunError(f"the process that forwards packets did not respond within {SWITCH_TIMEOUT_S:g} s.")

@@ -174,8 +174,8 @@ def _require_silence(addresses: Sequence[Address], *, is_chosen: bool) -> None:
         reason = why_namespaces_are_forbidden() or "this machine could not create one."
         remedy = f"With a network of its own, the scenario could run beside it, but {reason}"
     raise RunError(
-        f"The project publishes port {answering.port}, and something answers there, so workload.scenario could change "
-        f"real data. Stop that first, for example with `docker compose stop`. {remedy}"
+        f"The project publishes port {answering.port}, and something is listening there, so workload.scenario "
+        f"could change real data. Stop that first, for example with `docker compose stop`. {remedy}"
     )
 
 

@@ -154,7 +154,7 @@ class TcpProxy(Carrier):
 
         if node is None:
             advice = "Do not start the service through a daemon, such as Docker's."
-            run.report(port.node, f"A process outside `start` reached {port.node} past all faults. {advice}")
+            run.report(port.node, f"A process outside `start` reached {port.node}, bypassing all faults. {advice}")
             return [port.node]
         return [node]
 

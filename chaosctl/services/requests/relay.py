@@ -38,7 +38,7 @@ class Reply(NamedTuple):
 
     @property
     def text(self) -> str:
-        return "no answer within workload.timeout" if self.is_cut_off else self.status
+        return "no response within workload.timeout" if self.is_cut_off else self.status
 
     @property
     def outage_status(self) -> int:

@@ -304,11 +304,11 @@ def _read_frame(stream: ByteStream) -> Parsing[AmqpFrame]:
     header = yield from stream.read(constants.FRAME_HEADER_SIZE)
     frame_type, channel_id, size = frame_parts(header)
     if frame_type not in FRAME_TYPES or size is None:
-        raise ValueError("no kind of frame")
+        raise ValueError("unknown frame type")
     payload = yield from stream.read(size)
     last_byte = yield from stream.read(1)
     if last_byte != constants.FRAME_END_CHAR:
-        raise ValueError("no end of frame")
+        raise ValueError("missing frame end")
     return AmqpFrame(frame_type, channel_id, size, payload)
 
 

@@ -75,7 +75,7 @@ class HttpParser:
             meaning = Meaning(f"{method} {path}", exchange, commits, idempotency_key=hash(key) if key else 0)
             # Note the request before we read its body, because the server may answer without waiting for the body.
             self._unanswered.append(HttpRequest(method, meaning))
-            check_table_size(self._unanswered, "unanswered requests")
+            check_table_size(self._unanswered, "requests in flight")
             # Have the proxy keep the headers back until the body is there, or the server could act before a fault hits.
             # But a client that waits for "100 Continue" sends no body until the server has seen the headers.
             if not connection.they_are_waiting_for_100_continue:
@@ -209,4 +209,4 @@ def _next_event(connection: h11.Connection) -> object:
     try:
         return connection.next_event()
     except h11.RemoteProtocolError as error:
-        raise ValueError("no valid HTTP") from error
+        raise ValueError("invalid HTTP") from error

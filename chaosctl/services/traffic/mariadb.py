@@ -67,7 +67,7 @@ class MariaDbParser:
             request = self._on_command(command, packet.payload[1:])
             if command not in (CommandCode.CLOSE, CommandCode.QUIT):  # These get no answer.
                 self._unanswered.append(request)
-                check_table_size(self._unanswered, "unanswered requests")
+                check_table_size(self._unanswered, "requests in flight")
             stream.end_message(request.meaning)
 
     def _read_login(self, stream: ByteStream) -> Parsing[None]:

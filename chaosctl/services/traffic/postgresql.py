@@ -166,7 +166,7 @@ class PostgreSqlParser:
 
         if message_type in (QUERY, EXECUTE, SYNC, FUNCTION_CALL):
             self._unanswered.append(PostgresqlRequest(message_type, meaning))
-            check_table_size(self._unanswered, "unanswered requests")
+            check_table_size(self._unanswered, "requests in flight")
         return meaning
 
     def _is_last_request_sync(self) -> bool:
@@ -229,7 +229,7 @@ def _read_message(stream: ByteStream) -> Parsing[tuple[int, bytes]]:
     """Return the type and the body."""
     header = stream.read_nowait(MESSAGE_HEADER.size) or (yield from stream.read(MESSAGE_HEADER.size))
     if not header[:1].isalnum():
-        raise ValueError("no kind of message")
+        raise ValueError("unknown message type")
     message_type, size = MESSAGE_HEADER.unpack(header)
     body = stream.read_nowait(size - SIZE_BYTES) or (yield from stream.read(size - SIZE_BYTES))
     return message_type, body

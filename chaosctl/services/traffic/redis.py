@@ -48,7 +48,7 @@ class RedisParser:
             if command.words:
                 meaning = self._on_command(command)
                 self._unanswered.append(meaning)
-                check_table_size(self._unanswered, "unanswered requests")
+                check_table_size(self._unanswered, "requests in flight")
             if self._transaction is None:
                 stream.end_message(meaning)
 

@@ -133,7 +133,7 @@ class SmtpParser:
 
     def _await_reply(self, command: PendingCommand) -> None:
         self._unanswered.append(command)
-        check_table_size(self._unanswered, "unanswered requests")
+        check_table_size(self._unanswered, "requests in flight")
 
 
 def _read_rest_of_reply(stream: ByteStream) -> Parsing[None]:

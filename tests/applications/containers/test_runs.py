@@ -171,6 +171,6 @@ def test_without_a_network_of_its_own_no_scenario_starts_beside_the_real_stack(r
     process = subprocess.run(command, capture_output=True, text=True, check=False)
 
     assert process.returncode == ExitCode.RUN_ERROR
-    assert f"publishes port {os.environ['DATABASE_PORT']}, and something answers" in process.stderr
+    assert f"publishes port {os.environ['DATABASE_PORT']}, and something is listening" in process.stderr
     assert ("remove system.scenario_network" if is_chosen else "user.max_net_namespaces") in process.stderr
     assert not Path("started").exists()

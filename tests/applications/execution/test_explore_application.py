@@ -50,7 +50,7 @@ def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
     result = explore(write_shop("twice"), "--limit=1")
     (finding,) = result["findings"]
     assert result["exit_code"] == ExitCode.REGRESSED
-    assert finding["title"].startswith("Acknowledged work is doubled.")
+    assert finding["title"].startswith("Acknowledged work is duplicated.")
     assert '"payment" happened twice' in finding["title"]
     assert "at bank -> worker: answer to POST" in finding["faults"][0]
     assert f"chaosctl run {finding['file']}" in run_chaosctl("report").stdout
@@ -101,8 +101,8 @@ def test_traffic_that_got_no_fault_makes_the_verdict_unknown(bug, option, gap):
 @pytest.mark.conformance
 def test_an_unknown_protocol_is_named_and_prevents_no_pass():
     result = explore(write_shop("unreadable"), "--limit=1")
-    assert "Not read: the traffic between worker and bank" in str(result["not_tested"])
-    assert "Not read" not in str(result["gaps"])
+    assert "Not decoded: the traffic between worker and bank" in str(result["not_tested"])
+    assert "Not decoded" not in str(result["gaps"])
 
 
 @pytest.mark.conformance

@@ -60,7 +60,7 @@ def test_the_last_seat_is_sold_twice_and_the_report_shows_the_race():
     result = explore("tickets.toml", "--only=tickets/", "--limit=2")
     (finding,) = result["findings"]
     assert result["exit_code"] == ExitCode.REGRESSED
-    assert "tickets gained 2 rows. One after the other, it gains 1 row." in finding["title"]
+    assert "tickets gained 2 rows. Run serially, it gains 1 row." in finding["title"]
     report = run_chaosctl("report").stdout
     assert all(text in report for text in ("first", "second", "(held)", f'"{finding["keys"][0]}" = "WHY"'))
     assert "INSERT INTO tickets" in report
@@ -136,7 +136,7 @@ def test_each_bug_is_found_by_its_cause(bug, kind, cause):
 def test_a_bug_that_shows_only_once_does_not_pass(tmp_path):
     result = explore_notes("rare-mail", "--workers=1", f'--set=system.environment.ONCE="{tmp_path / "once"}"')
     assert result["verdict"] == "unknown"
-    assert "did not happen again" in result["why"]
+    assert "did not reproduce" in result["why"]
 
 
 @pytest.mark.conformance

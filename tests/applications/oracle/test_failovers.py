@@ -46,7 +46,7 @@ def test_a_stale_leader_and_two_lasting_leaders_are_two_findings():
     stale, lasting = (failover([INVOICE, INVOICE], is_follow_up=each).judgement() for each in (False, True))
     assert "paused for 30.0 s" in stale.symptom.details[0]
     assert "fencing token" in suspect_of(stale.trial, stale.symptom, BILLING.warm_up).remedy
-    assert "lead at once" in lasting.symptom.details[-1]
+    assert "active at once" in lasting.symptom.details[-1]
     assert len({suspect_of(each.trial, each.symptom, BILLING.warm_up).key for each in (stale, lasting)}) == 2
 
 
@@ -57,7 +57,7 @@ def test_a_crash_excuses_a_second_mail_only_for_the_request_that_it_hit():
 
 
 @pytest.mark.parametrize(
-    ("failover_s", "text"), [(3.0, "took over 3.0 s after"), (None, "for 30 s. A lease in leases was not outlasted")]
+    ("failover_s", "text"), [(3.0, "became active 3.0 s after"), (None, "for 30 s. A lease in leases did not expire")]
 )
 def test_a_failover_or_its_lack_is_only_a_remark(failover_s, text):
     run = failover([INVOICE], failover_s=failover_s)

@@ -25,7 +25,7 @@ from tests.applications.oracle.recordings import (
 )
 from tests.applications.oracle.trips import BOOKED, FAILED, STARTED, at, saga
 
-LOST, DOUBLED = "Acknowledged work is lost", "Acknowledged work is doubled"
+LOST, DOUBLED = "Acknowledged work is lost", "Acknowledged work is duplicated"
 WRONG, NOT_ATOMIC = "An acknowledged request left wrong data", "A failed request was not atomic"
 
 
@@ -98,7 +98,11 @@ HEADLINES = {
         "idempotency",
     ),
     "a new list": (app([appended(None, 1)]).fault([appended(None, 2)]), f"{DOUBLED}.*length is 2", "idempotency"),
-    "two refunds": (PURCHASE.fault([FAILED, wallet(30)], ERROR), "More was undone.*balance ends 30 above", "only once"),
+    "two refunds": (
+        PURCHASE.fault([FAILED, wallet(30)], ERROR),
+        "More was rolled back.*balance ends 30 above",
+        "only once",
+    ),
     "no refund": (PURCHASE.fault([FAILED, wallet(-30)], ERROR), f"{NOT_ATOMIC}.*balance ends 30 below", "retry its"),
     "paid for nothing": (
         saga([BOOKED, wallet(-30), at(3, ORDER)]).fault([FAILED, wallet(-30)]),

@@ -337,7 +337,7 @@ RACES = {
     "the loser gets another refusal": (GUARDED.race([PAYMENT, PAID], UNAUTHORIZED, OK), "pass"),
     "accepted, and done": (REPEATABLE.race([PAYMENT] * 2, Answer(status="202"), OK), "pass"),
     "accepted, and not done": (REPEATABLE.race([PAYMENT], Answer(status="202"), OK), "other answer?: answers"),
-    "an answer that no order gives": (REPEATABLE.race([PAYMENT], ERRORS, OK), "other answer?: answers"),
+    "an answer that no serial order gives": (REPEATABLE.race([PAYMENT], ERRORS, OK), "other answer?: answers"),
     "a server error": (REPEATABLE.race([PAYMENT], OK, ERROR), "remark"),
     "a server error with a part": (GUARDED.race([PAYMENT, PAYMENT, PAID], OK, ERROR), "race: payments"),
     "a deadlock reaches the client": (REPEATABLE.race([PAYMENT], OK, ERROR, has_deadlock=True), "deadlock"),
@@ -693,15 +693,17 @@ def renamed(run, names):
 # What a reader is told.
 
 TITLES = {
-    "twice the difference": "answered with 200: stock.count fell by 4. Without a fault, it falls by 2.",
+    "twice the difference": "with status 200: stock.count fell by 4. Without a fault, it falls by 2.",
     "another state": 'orders.state is "paying". Without a fault, it is "paid".',
     "no value where reference runs differ": "tokens.value is NULL.",
     "success with more": "payments gained 2 rows. Without a fault, it gains 1 row.",
     "a row that is not deleted": "carts lost no row. Without a fault, it loses 1 row.",
-    "a retry does it three times": "sent again after an error: payments gained 3 rows. Sent twice without a fault",
-    "twice, not as idempotent as promised": "sent twice at once: payments gained 2 rows. Sent once, it gains 1 row.",
-    "together, the refund is missing": "sent together with POST /cancel: refunds gained no row. One after the other",
-    "a code passes a 401 twice": "both succeeded. One after the other, one is refused (401).",
+    "a retry does it three times": "retried after an error: payments gained 3 rows. Sent twice without a fault",
+    "twice, not as idempotent as promised": (
+        "sent twice concurrently: payments gained 2 rows. Sent once, it gains 1 row."
+    ),
+    "together, the refund is missing": "sent together with POST /cancel: refunds gained no row. Run serially",
+    "a code passes a 401 twice": "both succeeded. Run serially, one is rejected (401).",
     "a key lacks its expiry": "hits:{id}.expires is false. Without a fault, it is true.",
     "a second call": "bank got 2 calls. Without a fault, it gets 1 call.",
     "a forbidden duplicate": '"receipt" happened twice. Without a fault, it happens once.',
@@ -710,8 +712,8 @@ TITLES = {
     "no effect after a success": "Acknowledged work is lost (charge, order).",
     "a stub is awaited for ever": "api still waited for bank after 30 s.",
     "an expiry a day later": "members.until is 31 days ahead. Without a fault, it is 30 days ahead.",
-    "one number twice": "both got the same value. invoices.number is 7, 7. One after the other, it is 10, 20.",
-    "a valid request is refused": "the answers were 401 and 200. One after the other, they are 200 and 200.",
+    "one number twice": "both got the same value. invoices.number is 7, 7. Run serially, it is 10, 20.",
+    "a valid request is refused": "the responses were 401 and 200. Run serially, they are 200 and 200.",
     "no recovery": "the application was stuck until restarted.",
 }
 

@@ -65,16 +65,16 @@ class Traffic:
 @pytest.mark.parametrize(
     ("reset", "answer", "note", "sentence"),
     [
-        ("call", "", "fault here, did not arrive", "In this trial, commit 1 of 3 lasted."),
-        ("answer", "answer to", "fault at its answer, lasted", "In this trial, commits 1 to 2 of 3 lasted."),
-        ("", "error answer to", "failed", "In this trial, commit 1 of 3 lasted."),
-        ("", "", "may have lasted", ""),
+        ("call", "", "fault here, did not arrive", "In this trial, commit 1 of 3 became durable."),
+        ("answer", "answer to", "fault at its response, durable", "In this trial, commits 1 to 2 of 3 became durable."),
+        ("", "error answer to", "failed", "In this trial, commit 1 of 3 became durable."),
+        ("", "", "may be durable", ""),
     ],
 )
 def test_a_commit_has_lasted_only_if_the_server_said_so(reset, answer, note, sentence):
     (finding,) = explore(Traffic().call("INSERT orders").call("INSERT payments", reset, answer).trial(ERROR)).findings
     assert [(each.text, each.note) for each in finding.statements] == [
-        ("INSERT orders (?)", "commit 1 of 3, lasted"),
+        ("INSERT orders (?)", "commit 1 of 3, durable"),
         ("INSERT payments (?)", f"commit 2 of 3, {note}"),
         ("INSERT feed", "never sent"),
     ]
@@ -157,10 +157,10 @@ def test_the_annotation_is_at_the_logged_line_only_if_the_repository_has_it(file
 
 def test_the_remedy_for_a_half_done_two_phase_commit_is_its_log():
     bank = app(ROWS, request={"messages": [message(label="XA PREPARE", commits=True, is_prepare=True), *USUAL]})
-    assert "Store the decision" in explore(bank.fault(ROWS[:1], ERROR)).findings[0].remedy
+    assert "Log the decision" in explore(bank.fault(ROWS[:1], ERROR)).findings[0].remedy
 
 
 def test_a_commit_of_the_restarted_program_is_not_counted_to_the_request():
     traffic = Traffic().call("INSERT orders").call("INSERT payments", "call", "").call("INSERT feed")
     (finding,) = explore(traffic.trial(ERROR, fault=CRASH)).findings
-    assert finding.commits.startswith("In this trial, commit 1 of 3 lasted.")
+    assert finding.commits.startswith("In this trial, commit 1 of 3 became durable.")

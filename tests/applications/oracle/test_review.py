@@ -117,7 +117,7 @@ def test_a_table_that_matters_fails_with_its_harm_and_remedy_but_only_after_a_re
     payment = at(2, new("payments", amount=5))
     run = saga([payment, audit()]).declaring().fault([payment, audit()] * 2)
     (finding,) = explore(run, again=run, expect={"matters": ["payments"]}).findings
-    assert finding.title.startswith("Acknowledged work is doubled. POST /pay, answered with 200: payments gained 2")
+    assert finding.title.startswith("Acknowledged work is duplicated. POST /pay, with status 200: payments gained 2")
     assert (finding.verdict, answers(finding)) == ("fail", [])
     assert "idempotency key" in finding.remedy
     assert explore(run, expect={"matters": ["payments"]}).verdict == "unknown"
@@ -165,7 +165,7 @@ def test_a_bug_beside_a_counter_is_reviewed_apart_and_claims_no_harm():
     assert (result.exit_code, [each.ignore for each in result.findings]) == (4, [["users.calls"], ["users.balance"]])
     balance_first = WALLET.fault([user(paid=60)], ERROR, OK).fault([user(calls=2, paid=60)], ERROR, OK)
     for each in result.findings + explore(balance_first).findings:
-        assert each.title.startswith(f"POST /pay, sent again after an error: {each.ignore[0]} ")
+        assert each.title.startswith(f"POST /pay, retried after an error: {each.ignore[0]} ")
     _heading, [line] = sections(result, show_all=False)[0]
     assert tomllib.loads(line) == {"ignore": ["users.calls", "users.balance"]}
 
@@ -252,7 +252,7 @@ def test_a_suspect_is_not_confirmed_by_a_repetition_that_only_raises_a_question(
     run = AUDITED.declaring("hotels").fault([booked(), changed("hotels", free=(9, 7)), audit()])
     result = explore(run, again=AUDITED.fault(MORE_AUDIT))
     assert result.verdict == "unknown"
-    assert "did not happen again" in result.why
+    assert "did not reproduce" in result.why
 
 
 def test_a_finding_without_rows_shows_the_rows_in_question():
@@ -284,7 +284,7 @@ def test_nobody_says_that_a_request_with_a_success_gave_up(sent):
     left = [booked("failed"), CHARGE]
     rows = left + [booked(), CHARGE] * (len(sent) - 1)
     assert "looks aborted" in run.fault(rows, *sent).judgement().symptom.title
-    assert "it gave up" in run.fault(left, ERROR).judgement().symptom.title
+    assert "it aborted" in run.fault(left, ERROR).judgement().symptom.title
 
 
 def test_one_way_to_give_up_is_one_question_whichever_optional_cells_it_has():

@@ -23,5 +23,5 @@ def test_a_search_in_a_container_warns_once_for_all_its_instances():
     subprocess.run([*chaosctl, "new", "application"], check=True)
     command = [*chaosctl, "explore", "tickets.toml", "--workers=2"]
     search = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "Starting new servers" in search.stderr
+    assert "Starting fresh servers" in search.stderr
     assert search.stderr.count("Other users of this machine can connect") == 1

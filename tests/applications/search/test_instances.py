@@ -70,7 +70,7 @@ def test_time_counts_from_the_first_trial_and_tee_causes_no_fallback():
     subprocess.run(["sh", "-c", f"{command} 2>&1 | tee all.log"], check=False, stdout=subprocess.DEVNULL)
     result = json.loads(Path("results/till/latest/explore.json").read_text())
     assert (result["verdict"], result["tried"] in (1, 2)) == ("unknown", True)
-    assert "because --time was over" in result["gaps"][0]
+    assert "because --time was reached" in result["gaps"][0]
     assert "Only" not in Path("all.log").read_text()
 
 
@@ -79,7 +79,7 @@ def test_time_counts_from_the_first_trial_and_tee_causes_no_fallback():
 
 @pytest.mark.parametrize(
     ("moment", "workers", "victim"),
-    [("Starting the application", 1, 0), ("suspect", 1, 0), ("suspect", 2, 0), ("repeat the suspects", 1, -1)],
+    [("Starting the application", 1, 0), ("suspect", 1, 0), ("suspect", 2, 0), ("reproduce the suspects", 1, -1)],
 )
 def test_a_killed_instance_is_replaced(moment, workers, victim):
     write_till()
@@ -134,14 +134,14 @@ def test_a_fixed_port_that_looks_like_a_random_one_shows_when_the_second_instanc
 @pytest.mark.parametrize(("variable", "is_outside"), [("JOURNAL", False), ("JOURNAL", True)])
 def test_a_shared_file_is_named(variable, is_outside, tmp_path_factory):
     write_till(**{variable: (tmp_path_factory.mktemp("outside") if is_outside else Path()) / "state.db"})
-    assert "state.db. Put it below {data}" in fallback_of(explore("--workers=2", "--only=pay"))
+    assert "state.db. Put it under {data}" in fallback_of(explore("--workers=2", "--only=pay"))
 
 
 def test_a_file_that_is_read_only_after_a_fault_leaves_one_instance():
     write_till(SPOOL="calls.log")
     result = explore("--workers=2")
     assert_is_whole(result)
-    assert "calls.log. Put it below {data}" in result["remarks"][0]
+    assert "calls.log. Put it under {data}" in result["remarks"][0]
 
 
 def test_a_file_that_nobody_reads_holds_no_instance_back():
@@ -184,7 +184,7 @@ def test_ctrl_c_keeps_the_suspects(count):
 
 @pytest.mark.usefixtures("_own_temporary_folder")
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT], ids=lambda number: number.name)
-@pytest.mark.parametrize("moment", ["Starting the application", "Running", "repeat the suspects"])
+@pytest.mark.parametrize("moment", ["Starting the application", "Running", "reproduce the suspects"])
 def test_nothing_stays_after_a_signal_at_any_moment(moment, number):
     write_till()
     with exploring("--workers=2") as process:

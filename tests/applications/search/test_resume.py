@@ -82,7 +82,7 @@ def test_the_printed_command_goes_on_after_torn_lines_unless_something_has_chang
     write_till()
     report = chaosctl("explore", "till.toml", "--workers=1", "--only=pay", "--limit=2", COLUMNS="200").stdout
     assert "trials did not run, because --limit was reached" in report
-    _, *command = shlex.split(report.partition("Go on with: ")[2].splitlines()[0])
+    _, *command = shlex.split(report.partition("Resume with: ")[2].splitlines()[0])
     finished = finished_trials()
 
     def refusal(*arguments):

@@ -253,7 +253,7 @@ def test_a_trial_that_never_ends_does_not_outlast_the_time(monkeypatch):
     cluster, disk = FakeCluster(0), FakeDisk()
     cluster.failure_rate = 0
     run_search(cluster, disk, workers=1, seconds=0)
-    assert disk.record.why_stopped == "--time was over"
+    assert disk.record.why_stopped == "--time was reached"
 
 
 def test_a_long_search_ends_with_its_first_confirmed_bug_and_can_be_resumed(monkeypatch):

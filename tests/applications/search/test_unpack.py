@@ -29,6 +29,6 @@ def test_files_arrive_and_links_do_not():
 
 
 def test_a_file_outside_the_folder_is_refused():
-    with pytest.raises(RunError, match="damaged run"):
+    with pytest.raises(RunError, match="corrupt run"):
         unpacked("../outside")
     assert not list(Path().rglob("outside"))

@@ -241,7 +241,7 @@ async def test_a_disconnect_fails_new_transactions_and_delays_decisions(server, 
         await prepare(node.database, "decided-late", 1, gid)
         await write(node.database, "written-while-cut", 1)
         node.link.cut()
-        with trio.fail_after(HANG_TIMEOUT_S), pytest.raises(RpcError, match="the database is gone"):
+        with trio.fail_after(HANG_TIMEOUT_S), pytest.raises(RpcError, match="the database is unavailable"):
             await write(node.database, "written-while-cut", 2)
 
         nursery.start_soon(node.database.commit_prepared, gid)
@@ -256,7 +256,7 @@ async def test_a_disconnect_fails_new_transactions_and_delays_decisions(server, 
 @pytest.mark.trio
 async def test_a_disconnect_aborts_the_transaction_and_frees_its_locks(server, role):
     async with start_node(server, Disk(), role, lock_timeout=5.0) as node:
-        with pytest.raises(RpcError, match="the database is gone"):
+        with pytest.raises(RpcError, match="the database is unavailable"):
             await disconnect_between_writes(node)
         node.link.heal()
         await write(node.database, "before-cut", 2)

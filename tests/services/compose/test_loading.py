@@ -178,7 +178,7 @@ def test_what_could_touch_real_data_is_refused_all_at_once():
 
     for part in ("docker.sock", "network_mode: host", "privileged", 'external volume "real"'):
         assert part in str(error.value)
-    assert "sockets, where sockets of this machine are" in str(error.value)
+    assert "sockets, which contains sockets of the host" in str(error.value)
 
 
 def test_a_compose_file_can_be_validated_without_a_scenario():

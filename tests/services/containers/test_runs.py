@@ -100,7 +100,7 @@ def test_every_fault_works_beside_the_same_project_started_by_hand():
     assert result["verdict"] == "pass" or is_disturbed, result["why"]
     results = text_of_results()
     assert "stopped by TERM" in results
-    assert "refused a call of mail-worker to smtp.example.com:587" in results
+    assert "blocked a call from mail-worker to smtp.example.com:587" in results
     assert "sesame" not in results
 
 
@@ -161,7 +161,7 @@ def test_a_call_to_the_outside_arrives_only_if_the_file_allows_it(is_allowed):
         process = chaosctl("run", "chaos.toml", "--all", "--set", "duration=2s", *allow)
 
     assert greetings == [b"hello"] * is_allowed
-    assert ("refused a call of api" in process.stdout) != is_allowed
+    assert ("blocked a call from api" in process.stdout) != is_allowed
 
 
 SEND_UDP = """
@@ -198,7 +198,7 @@ def test_udp_does_not_reach_the_engines_machine_and_is_named():
         process = chaosctl("run", "chaos.toml", "--all", "--set", "duration=1s")
 
         assert receiver.communicate()[0] == "nothing\n"
-    assert "refused UDP from api to statsd.example.com:8125" in process.stdout
+    assert "blocked UDP from api to statsd.example.com:8125" in process.stdout
     assert ".0.1:8125" in process.stdout
     assert "b'inside'" in text_of_results()
 
@@ -269,7 +269,7 @@ def test_a_program_with_restart_may_exit_at_its_first_start():
 
 def test_without_an_engine_the_run_says_so(monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere.sock")
-    with pytest.raises(MissingRequirement, match=r"No Docker engine answers at /nowhere\.sock"):
+    with pytest.raises(MissingRequirement, match=r"No Docker engine responds at /nowhere\.sock"):
         connect_to_engine()
 
 

@@ -125,7 +125,7 @@ def test_a_later_fault_cannot_hide_a_follower_that_has_lost_its_leader(tmp_path)
     overrides = [f"faults=[{crash % '1s'}, {crash % '2s'}]", "duration=3s"]
     twice = load_plan(write_followers(tmp_path, "forgets"), seed=1, overrides=overrides, simulate=False)
     checks = run_one(twice, tmp_path, simulate=False).verdict.checks
-    assert "n3 did not name the leader" in checks["progress"].why
+    assert "n3 did not report the leader" in checks["progress"].why
     assert "n3: none" in checks["leader-agreed"].why
 
 

@@ -147,6 +147,6 @@ def test_a_rejected_number_is_shown_with_the_answer_and_the_remedy(run, keys, op
 )
 def test_a_program_that_does_not_start_names_its_folder_and_the_key(run, tmp_path, start, error):
     with pytest.raises(
-        error, match=re.escape(f"folder {tmp_path}. If it needs another one, set system.service.folder")
+        error, match=re.escape(f"directory {tmp_path}. If it needs another one, set system.service.folder")
     ):
         run(LEADER, start=start)

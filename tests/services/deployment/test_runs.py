@@ -128,7 +128,7 @@ def test_bypassing_the_proxy_makes_the_verdict_unknown(run_example, tmp_path):
     partition = '[{ kind = "partition", shape = "isolate", target = "n1", at = "1s", duration = "1s" }]'
     verdict = run_example("kvd/majority.toml", start, "duration=3s", f"faults={partition}").verdict
     assert verdict.verdict == "unknown"
-    assert any("past all faults. Let nodes tell others the address of {self}" in why for why in verdict.reasons)
+    assert any("bypassing all faults. Make nodes advertise the address of {self}" in why for why in verdict.reasons)
 
 
 @pytest.fixture

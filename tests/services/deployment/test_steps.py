@@ -119,7 +119,7 @@ def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
         monkeypatch.setattr(f"chaosctl.services.{module}.can_filter", lambda: False)
     finished = run(STORE, "none", *ONLY_CRASHES)
     assert ends_as(finished.verdict, "pass"), finished.verdict.why
-    assert "Not tried: hold-syncs (to hold syncs, chaosctl needs seccomp" in notes_of(finished)
+    assert "Not tried: hold-syncs (to delay fsyncs, chaosctl needs seccomp" in notes_of(finished)
     assert [row.fault for row in step_rows(finished.recording)][-1].endswith("power-cut-before-sync")
 
 

@@ -124,8 +124,8 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         ('expect.accept={ "order, race: stock" = "WHY" }', "needs the reason"),
         ("system.services.broker.replicas=2", "must be 1"),
         ("system.services.db.options.isolation=linear", "serializable"),
-        ('system.services.api.endpoints=["http://a:80"]', "cannot stand beside services that chaosctl starts"),
-        ("system.services.broker.folder=here", "cannot stand beside `kind`"),
+        ('system.services.api.endpoints=["http://a:80"]', "cannot be combined with services that chaosctl starts"),
+        ("system.services.broker.folder=here", "cannot be combined with `kind`"),
         ('system.services.second_db={ kind = "mariadb" }', "needs `service`"),
         ("system.services.api.operations.order.retrys=1", 'Did you mean "retries"'),
         ("system.services.api.headers={}", "has no ID"),
@@ -137,7 +137,7 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         ('faults=[{ kind = "delay", target = "db" }]', "needs `amount`"),
         ('faults=[{ kind = "delay", message = "COMMIT", duration = "1s" }]', 'needs `amount` to delay "COMMIT"'),
         ('faults=[{ kind = "crash", target = { random = "workr" } }]', 'Did you mean "worker"'),
-        ('faults=[{ kind = "duplicate", from = "clients" }]', "do them twice"),
+        ('faults=[{ kind = "duplicate", from = "clients" }]', "execute them twice"),
     ],
 )
 def test_an_error_says_what_to_write(override, message):

@@ -185,12 +185,12 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service_file(top_level='faults = [{ kind = "crash", target = "leader" }]'), 'does not know the "leader"'),
         (
             service_file(top_level='faults = [{ kind = "delay", amount = "1ms", match = { nth = 3 } }]'),
-            "no single messages",
+            "cannot see individual messages",
         ),
         (service_file(top_level='faults = [{ kind = "delay", latency = 20 }]'), "must be a duration with a unit"),
         (service_file().replace("start =", "strat ="), 'unknown key "strat". Did you mean "start"?'),
         # Services that already run.
-        (service_file(service_keys='endpoints = ["http://10.0.0.1:80"]'), "cannot stand beside `endpoints`"),
+        (service_file(service_keys='endpoints = ["http://10.0.0.1:80"]'), "cannot be combined with `endpoints`"),
         (running_service_file('"10.0.0.1:8080"'), "must be an address without a path"),
         (running_service_file('"http://a:80", "http://b:80"', "nodes = 3"), "must be 2, one for each endpoint"),
         (running_service_file('"http://a:80"', faults='[{ kind = "crash", target = "n1" }]'), "Use a command fault"),

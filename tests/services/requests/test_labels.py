@@ -86,7 +86,7 @@ def test_the_log_has_labels_but_no_bodies(aimed_run):
     assert {row.type for row in between_services if not row.is_answer} == {"POST /reserve", "POST /pay"}
     assert not any(row.body for row in between_services)
     # The crash may close a connection that the proxy has not accepted yet, so that its sender is unknown.
-    assert {note for note in untested_notes(aimed_run.recording) if "hung up" not in note} <= {UNGUARDED.template}
+    assert {note for note in untested_notes(aimed_run.recording) if "disconnected" not in note} <= {UNGUARDED.template}
 
 
 @pytest.mark.conformance
@@ -109,7 +109,7 @@ def test_a_label_that_never_occurs_makes_the_verdict_unknown(misspelt_run, cause
 def test_unreadable_and_bypassing_traffic_is_named(misspelt_run):
     run, port = misspelt_run
     report = "\n".join(untested_notes(run.recording))
-    assert "Not read: the traffic between api-1 and bank (TLS)" in report
+    assert "Not decoded: the traffic between api-1 and bank (TLS)" in report
     assert f"api-1 is connected to 127.0.0.1:{port}" in report
-    assert "bank.socket, past chaosctl" in report or not can_filter()
+    assert "bank.socket, bypassing chaosctl" in report or not can_filter()
     assert "bank is connected" not in report, "a program may talk to itself"

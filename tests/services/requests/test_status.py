@@ -69,5 +69,5 @@ def test_the_caller_gets_the_status_and_the_service_gets_nothing(run, fault, cod
 def test_a_status_needs_a_call_between_services(tmp_path, message):
     file = tmp_path / "status.toml"
     file.write_text(f'faults = [{{ kind = "status", when = {{ message = "{message}" }} }}]\n{EXPERIMENT}')
-    with pytest.raises(BadInput, match="answers a call of one service to another"):
+    with pytest.raises(BadInput, match="responds to a call from one service to another"):
         load_plan(file, seed=1, overrides=(), simulate=False)

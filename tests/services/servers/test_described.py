@@ -156,12 +156,12 @@ def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path)
     [
         ('kind = "ectd"', "", 'Did you mean "etcd"?'),
         ('kind = "mine.py"', "", "no such file: "),
-        ('kind = "etcd"\nready = "http://{listen:1}/"', "", "cannot stand beside `kind`"),
+        ('kind = "etcd"\nready = "http://{listen:1}/"', "", "cannot be combined with `kind`"),
         ('kind = "etcd"\noptions = { serialisable = true }', "", 'Did you mean "serializable"?'),
         ('kind = "etcd"', '[workload]\nkind = "bank"', "Valid: key-value and lock"),
         ('kind = "rabbitmq"\nnetwork = "streams"', "", 'must be "packets" for this system'),
         ('kind = "etcd"\nnetwork = "streams"', '[[faults]]\nkind = "loss"', 'needs network = "packets"'),
-        ('kind = "etcd"', '[[faults]]\nkind = "duplicate"\nmessage = "write"', "would have to do them twice"),
+        ('kind = "etcd"', '[[faults]]\nkind = "duplicate"\nmessage = "write"', "would have to execute them twice"),
     ],
 )
 def test_an_invalid_system_gets_one_helpful_error(service, other_tables, message):

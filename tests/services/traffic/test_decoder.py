@@ -451,7 +451,7 @@ def test_an_id_that_is_forgotten_takes_no_similar_one_along():
         pytest.param(
             "redis",
             [client_sends(b"PING\r\n" * (MAX_TABLE_ENTRIES + 1))],
-            "more than 20,000 unanswered requests",
+            "more than 20,000 requests in flight",
             id="no-answers",
         ),
         pytest.param("any", [client_sends(b"\0\0\0\x0a\0\x03\0\0" + bytes(6))], "unknown protocol", id="kafka"),

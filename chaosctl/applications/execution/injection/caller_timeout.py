@@ -52,10 +52,10 @@ class CallerTimeout:
             return HoldResult()
         within = f"within {(self._clock.now_ns() - held.time_ns) // NS_PER_S} s"
         if not self._has_given_up():
-            return HoldResult(not_outlasted=f"{caller} did not give up on {callee} {within}")
+            return HoldResult(not_outlasted=f"{caller} did not time out on {callee} {within}")
         if self._is_dropped_for_good():
             return HoldResult()
-        return HoldResult(not_outlasted=f"{caller} gave up, but sent {callee} no retry or compensation {within}")
+        return HoldResult(not_outlasted=f"{caller} timed out, but sent {callee} no retry or compensation {within}")
 
     def _look_for_end(self) -> bool:
         """Update `_unattended_since_ns`, and return whether the wait is over.

@@ -79,7 +79,9 @@ class Hold:
         if await self.wait_until(has_ended_branch, held):
             await client.wait_for_quiet()
             return HoldResult()
-        return HoldResult(not_outlasted=f"no program ended a prepared branch within {self._timeout_ns // NS_PER_S} s")
+        return HoldResult(
+            not_outlasted=f"no program resolved a prepared branch within {self._timeout_ns // NS_PER_S} s"
+        )
 
     async def outlast_wait_for_answer(self, held: LabelledMessage) -> HoldResult:
         """Wait until the receiver of a held answer has closed its connection."""
@@ -126,7 +128,7 @@ class Hold:
 
         await self._clock.wait_while(is_unanswered, timeout_ns=client.wait_limit_ns)
         if held_calls and not self.messages()[0].is_delivered:
-            return replace(result, not_outlasted="its connection had ended, so it could not be delivered")
+            return replace(result, not_outlasted="its connection had closed, so it could not be delivered")
         if self.trial.until == "timer" and not held_calls:
             # We have held the answer with which a thread has claimed a job.
             # The rows look final if another thread has done the job, so give the held thread time to repeat it.

@@ -43,7 +43,7 @@ class LockExpiry:
         """
         lock = self._lock
         if to_ns(lock.lasts_s) > self._timeout_ns + EXPIRY_MARGIN_NS:
-            return HoldResult(not_outlasted=f"{lock.name} lasts {lock.lasts_s:.0f} s, and was not outlasted")
+            return HoldResult(not_outlasted=f"{lock.name} has a TTL of {lock.lasts_s:.0f} s, and did not expire")
         has_expired = trio.Event()
         # If the lock is a row, a late UPDATE would bring it back to life, so extensions are held until the release. An
         # expired Redis key stays gone. Its extensions are held only until the expiry, because they often block the
@@ -68,7 +68,7 @@ class LockExpiry:
         """
         lock = self._lock
         if not lock.lasts_s and self._client.missing_since(sent_ns, second.work):
-            why = f"{lock.name} kept a second request out for {self._timeout_ns // NS_PER_S} s"
+            why = f"{lock.name} blocked a second request for {self._timeout_ns // NS_PER_S} s"
             return HoldResult(not_outlasted=why)
         return HoldResult(expired_lock=lock.name)
 

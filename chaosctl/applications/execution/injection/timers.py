@@ -111,13 +111,13 @@ class TimerWatch:
             if self._is_sweeper_blocked():
                 return HoldResult()
             if self._held.is_abandoned:
-                why = f"{self._program} gave up waiting before any check-back or sweeper came"
+                why = f"{self._program} timed out before any check-back or sweeper ran"
                 return HoldResult(not_outlasted=why)
             held_ns = self._looked_ns - self._held.time_ns
             limit_ns = CUT_SHORT_HOLD_NS if wait_key in futile_waits else self._limit_ns()
             if held_ns > limit_ns:
                 futile_waits.add(wait_key)
-                return HoldResult(not_outlasted=f"no check-back or sweeper came within {held_ns // NS_PER_S} s")
+                return HoldResult(not_outlasted=f"no check-back or sweeper ran within {held_ns // NS_PER_S} s")
         await self._wait_for_further_rounds()
         return HoldResult()
 

@@ -275,7 +275,7 @@ class Playback:
         since_ns = client.clock.now_ns()
         self._request_count += 1
         if self._request_count > MAX_REQUESTS:
-            raise Diverged(f"it had not ended after {MAX_REQUESTS} requests")
+            raise Diverged(f"it had not finished after {MAX_REQUESTS} requests")
         reply = await client.send(request, replica)
         self.has_met_error |= reply.is_error
         if step and step.is_last:  # No later step needs its work, so answer now. A second `respond` does nothing.
@@ -355,7 +355,7 @@ class Playback:
             lambda: not iteration.requests and iteration.exit_status is None, timeout_ns=self._hang_ns
         )
         if not iteration.requests and iteration.exit_status is None:
-            raise Diverged(f"it sent no request for {self._hang_ns / NS_PER_S:g} s, and did not end")
+            raise Diverged(f"it sent no request for {self._hang_ns / NS_PER_S:g} s, and did not exit")
         return bool(iteration.requests)
 
     async def _next_group(self, *, is_first: bool) -> list[ScenarioRequest]:

@@ -209,7 +209,7 @@ def _require_free(texts: _Column, sources: dict[MessageField, _Column], transcri
         if not (place and place.is_certain) or values in looked_up:
             continue
         if source.is_answer:
-            raise Unpredictable("it needs a value from the answer to {}", source.step)
+            raise Unpredictable("it needs a value from the response to {}", source.step)
         if transcripts[0].request(source.step).method != "GET":
             raise Unpredictable("it needs a value that {} sends first", source.step)
         looked_up.append(values)
@@ -235,8 +235,8 @@ def _require_no_ids_from_answers(
         columns = zip(*taken_by_iteration, strict=False)  # The first word of each iteration, then the second, ...
         if any(map(_may_be_ids, columns)):
             if source_step < unanswered:
-                raise Unpredictable("chaosctl cannot tell which value it takes from the answer to {}", source_step)
-            raise Unpredictable("it needs a value from the answer to {}", source_step)
+                raise Unpredictable("chaosctl cannot tell which value it takes from the response to {}", source_step)
+            raise Unpredictable("it needs a value from the response to {}", source_step)
 
 
 def _varying_words(texts: _Column) -> list[list[str]]:

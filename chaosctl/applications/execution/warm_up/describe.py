@@ -21,12 +21,12 @@ def describe_request(step: ScenarioStep, runs: list[ObservedRun], resized_tables
     """
     warm_up = harness.reference.warm_up
     if not any(each.has_stages for each in runs):
-        warm_up.notes.append(f"Whether {step.name} can be undone: it could not be read at each commit.")
+        warm_up.notes.append(f"Whether {step.name} can be rolled back: it could not be read at each commit.")
     if step.outage_status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         warm_up.notes.append(f"A success of {step.name}, which gets {step.status} without any fault.")
     all_messages = [each.messages for each in runs]
     for kind in unreachable_writes(all_messages, usual_messages(all_messages, harness.client), harness.client):
-        warm_up.gaps.append(f"No fault can aim at a write of {step.name}, because its label is never the same: {kind}.")
+        warm_up.gaps.append(f"No fault can target a write of {step.name}, because its label is never the same: {kind}.")
     usual = usual_messages([_relevant_messages(step, each) for each in runs], harness.client)
     messages = {str(message): message for message in usual}
     program = harness.client.system.services[step.program]
@@ -68,7 +68,7 @@ def describe_application(harness: Harness) -> None:
         warm_up.services[name] = service
     warm_up.links = sorted(harness.client.links)
     if harness.client.relay.has_tunnelled:
-        warm_up.notes.append("What the scenario sends through a WebSocket. It was only passed on.")
+        warm_up.notes.append("What the scenario sends through a WebSocket. It was only forwarded.")
     if application.experiment.expect.outcomes:
         warm_up.notes.append("[expect.outcomes], which only a run under load checks.")
     warm_up.effects = {

@@ -163,7 +163,7 @@ class WarmUpRun:
                 do_only_reads_vary = all(step.is_safe for step in left_out) and all(extra.is_safe for extra in rest)
                 if not do_only_reads_vary:
                     advice = "Only GET requests may vary. Create shared data in `setup`"
-                    raise playback.iteration.error("sends other requests when it runs again", advice)
+                    raise playback.iteration.error("sends different requests when it runs again", advice)
                 scenario.steps = [step for step in scenario.steps if step not in left_out]
                 self._transcripts.append(playback.transcript())
 

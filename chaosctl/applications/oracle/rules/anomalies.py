@@ -56,8 +56,8 @@ class AnomalyType:
     The title may name the `facts` of its anomaly, and these, which `wording/symptoms.py` fills in:
 
         {request}       POST /pay
-        {sent}          POST /pay, sent again after an error
-        {gave_up}       it gave up, or after a success: one attempt looks aborted
+        {sent}          POST /pay, retried after an error
+        {gave_up}       it aborted, or after a success: one attempt looks aborted
         {statuses}      500 and 201
         {subjects}      orders, stock
         {difference}    stock.count fell by 2. Without a fault, it falls by 1.

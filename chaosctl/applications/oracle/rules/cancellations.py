@@ -1,6 +1,6 @@
 """Has the second request of a race cancelled the first before its work?
 
-One after the other, "order" and "cancel" leave a cancelled order, a charge and a refund. If "cancel" overtakes the
+Run serially, "order" and "cancel" leave a cancelled order, a charge and a refund. If "cancel" overtakes the
 charge, the order is cancelled all the same, but the charge and the refund are missing. That is correct, although no
 serial order ends like that.
 """

@@ -154,5 +154,5 @@ def _doubt_about_data(anomaly: TrialAnomaly, deviations: list[Deviation], trial:
     if not reason and _may_be_late(anomaly):
         reason = trial.waiting.pending
     if reason and deviations:
-        return f"It may be late: {reason}. {invariants.LATE_ADVICE}"
+        return f"The work may be delayed: {reason}. {invariants.LATE_ADVICE}"
     return ""

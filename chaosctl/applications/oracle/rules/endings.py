@@ -46,11 +46,11 @@ class Ending(StrEnum):
     ONCE = "Sent once"
     """The same changes as NO_FAULT, in words that suit a request which was sent twice."""
     TWICE = "Sent twice without a fault"
-    SERIAL = "One after the other"
+    SERIAL = "Run serially"
     ONE_FAILS = "If one of the two fails"
     NOTHING = "If it fails"
-    UNDONE = "If it is undone"
-    ONE_UNDONE = "If that attempt is undone"
+    UNDONE = "If it is rolled back"
+    ONE_UNDONE = "If that attempt is rolled back"
 
 
 class EndingDiff(NamedTuple):
@@ -390,7 +390,7 @@ class TrialAnalysis:
                 continue
             diff = self._diff_from(Ending.SERIAL, run.changes)
             if abort := find_early_cancellation(diff.wrong, run, self.actual, self.statuses[first], self.comparison):
-                remark = f"{second} can stop {first} before its work, and then leaves out its own"
+                remark = f"{second} can stop {first} before its work, and then skips its own"
                 yield _with_abort(diff, abort)._replace(remarks=[*diff.remarks, remark])
 
 

@@ -33,10 +33,10 @@ class DataHarm(StrEnum):
     """What wrong data means for the client, with the words that begin the title."""
 
     LOST = "Acknowledged work is lost"
-    DOUBLED = "Acknowledged work is doubled"
+    DOUBLED = "Acknowledged work is duplicated"
     WRONG = "An acknowledged request left wrong data"
     NOT_ATOMIC = "A failed request was not atomic"
-    OVERCOMPENSATED = "More was undone than had been done"
+    OVERCOMPENSATED = "More was rolled back than was applied"
 
 
 def harm_of(anomaly: TrialAnomaly, deviations: list[Deviation], analysis: TrialAnalysis) -> DataHarm | None:

@@ -13,7 +13,7 @@ changes" is a second ending. A trial in which it succeeds, and raises the total 
 Above each invariant stand the sentences that a report prints for it, so a search for the words of a finding ends at the
 rule that decided it. `wording/symptoms.py` fills in their placeholders, which `AnomalyType` lists:
 
-    {sent}: {difference}    POST /pay, answered with 201: totals.paid rose by 2. Without a fault, it rises by 1.
+    {sent}: {difference}    POST /pay, with status 201: totals.paid rose by 2. Without a fault, it rises by 1.
 
 `race_invariants.py` has further invariants for races, and `topics.py` says which apply to a trial.
 """
@@ -146,7 +146,7 @@ def _have_moved_further(actual_rows: list[Change], expected_rows: list[Change], 
 
 
 DOUBTFUL_ABORT = AnomalyType(
-    "undone", "{sent}: {gave_up}, and left {leftovers}.", question="Is that a right way to give up?"
+    "undone", "{sent}: {gave_up}, and left {leftovers}.", question="Is that a valid way to abort?"
 )
 
 
@@ -172,7 +172,7 @@ def no_doubtful_abort(analysis: TrialAnalysis) -> TrialAnomaly | None:
     )
 
 
-REPEATS_PART = AnomalyType("repeats a part", "{sent}: the repeat added no row, but {difference}", is_weak=True)
+REPEATS_PART = AnomalyType("repeats a part", "{sent}: the retry added no row, but {difference}", is_weak=True)
 
 
 def repeat_is_whole(analysis: TrialAnalysis) -> TrialAnomaly | None:
@@ -197,7 +197,7 @@ def repeat_is_whole(analysis: TrialAnalysis) -> TrialAnomaly | None:
 CLAIMS_WORK = AnomalyType(
     "claims work",
     "{sent}: it got {statuses}, and changed nothing that is known to matter.",
-    question="Does the last answer tell the client that the request failed?",
+    question="Does the last response tell the client that the request failed?",
 )
 
 
@@ -224,7 +224,9 @@ def success_implies_work(analysis: TrialAnalysis) -> TrialAnomaly | None:
 
 
 DENIES_WORK = AnomalyType(
-    "denies work", "{sent}: it got {statuses}, but all its work is done.", question="May a refused request take effect?"
+    "denies work",
+    "{sent}: it got {statuses}, but all its work is done.",
+    question="May a rejected request take effect?",
 )
 
 
@@ -380,7 +382,7 @@ def no_transaction_in_doubt(analysis: TrialAnalysis) -> TrialAnomaly | None:
         "A prepared branch keeps its locks until a program commits it or rolls it back. chaosctl rolled it back.",
         "If the application's recovery takes longer, shorten its timers, or raise expect.deadline.",
     ]
-    doubt = "" if in_doubt.is_proven else "chaosctl waited only briefly, because no recovery came in an earlier trial."
+    doubt = "" if in_doubt.is_proven else "chaosctl waited only briefly, because no recovery ran in an earlier trial."
     return TrialAnomaly(
         IN_DOUBT, subjects=in_doubt.servers, facts={"seconds": in_doubt.waited_s}, details=details, doubt=doubt
     )
@@ -399,13 +401,16 @@ def application_recovers(analysis: TrialAnalysis) -> TrialAnomaly | None:
     facts = {"outage": "was stuck until restarted" if outage.did_restart_help else "did not recover"}
     if analysis.trial.not_injected_reason:
         return TrialAnomaly(STUCK_BEFORE, facts=facts, details=[outage.what], doubt="No probe showed which one.")
-    doubt = "" if outage.is_proven else f"It may have sold out, or its work may be late. {LATE_ADVICE}"
+    doubt = "" if outage.is_proven else f"It may have run out of stock, or its work may be delayed. {LATE_ADVICE}"
     if outage.changes is not None:
         # The trial's own work needed the restart. To show what was stuck, we judge the changes from before it.
         observation = replace(analysis.trial.observation, changes=outage.changes)
         before = TrialAnalysis(replace(analysis.trial, observation=observation), analysis.reference).closest
         if before and not before.is_match:
-            details = [outage.what, "Either a worker had stopped working, or only its start takes up abandoned work."]
+            details = [
+                outage.what,
+                "Either a worker had stopped working, or it resumes abandoned work only at startup.",
+            ]
             return TrialAnomaly(
                 WORK_STUCK,
                 rows=before.wrong_or_doubtful,
@@ -426,5 +431,5 @@ def scenario_passes(analysis: TrialAnalysis) -> TrialAnomaly | None:
     if output is None:
         return None
     pending = analysis.trial.waiting.pending
-    doubt = f"It may have looked too early: {pending}. {LATE_ADVICE}" if pending else ""
+    doubt = f"It may have checked too early: {pending}. {LATE_ADVICE}" if pending else ""
     return TrialAnomaly(SCENARIO_FAILS, facts={"assertion": failed_assertion(output)}, details=output, doubt=doubt)

@@ -59,7 +59,7 @@ def _values_without_times(path: str, rows: Iterable[Change]) -> list[object]:
     return [new for _old, new in cells_at(path, rows) if not isinstance(new, Moment | None)]
 
 
-DEADLOCK = AnomalyType("deadlock", "{sent}: the database found a deadlock, and a client got the error.")
+DEADLOCK = AnomalyType("deadlock", "{sent}: the database detected a deadlock, and a client got the error.")
 
 
 def no_deadlock_reaches_client(analysis: TrialAnalysis) -> TrialAnomaly | None:
@@ -72,7 +72,7 @@ def no_deadlock_reaches_client(analysis: TrialAnalysis) -> TrialAnomaly | None:
     return None
 
 
-WRONGLY_REFUSED = AnomalyType("refused", "{sent}: the answers were {statuses}. One after the other, they are {serial}.")
+WRONGLY_REFUSED = AnomalyType("refused", "{sent}: the responses were {statuses}. Run serially, they are {serial}.")
 
 
 def no_valid_request_refused(analysis: TrialAnalysis) -> TrialAnomaly | None:
@@ -91,13 +91,13 @@ def no_valid_request_refused(analysis: TrialAnalysis) -> TrialAnomaly | None:
         WRONGLY_REFUSED,
         subjects=[ANSWERS],
         facts={"serial": " and ".join(answer.status for answer in analysis.runs_held_first[0].answers)},
-        details=["A client does not repeat a request after that status. It would after 409."],
+        details=["A client does not retry a request after that status. It would after 409."],
     )
 
 
-BOTH_WON = AnomalyType("race", "{sent}: both succeeded. One after the other, one is refused ({status}).")
+BOTH_WON = AnomalyType("race", "{sent}: both succeeded. Run serially, one is rejected ({status}).")
 BOTH_WON_ALIKE = AnomalyType(
-    "succeeds twice", BOTH_WON.title, question="The data is right. Is a second success harmless, as for a logout?"
+    "succeeds twice", BOTH_WON.title, question="The data is correct. Is a second success harmless, as for a logout?"
 )
 
 
@@ -129,8 +129,8 @@ def _is_turned_down(if_second: Answer, if_first: Sequence[Answer]) -> bool:
 
 SAME_ANSWER = AnomalyType(
     "same answer",
-    "{sent}: both got the same answer. Without a race, each gets its own.",
-    question="May two users get the same answer?",
+    "{sent}: both got the same response. Without a race, each gets its own.",
+    question="May two users get the same response?",
 )
 
 
@@ -150,8 +150,8 @@ def answers_unique(analysis: TrialAnalysis) -> TrialAnomaly | None:
 
 OTHER_ANSWER = AnomalyType(
     "other answer",
-    "{sent}: the answers were {statuses}, and one has a status or fields that no order gives.",
-    question="The data is right. Can a client go on after that answer?",
+    "{sent}: the responses were {statuses}, and one has a status or fields that no serial order gives.",
+    question="The data is correct. Can a client handle that response?",
 )
 
 

@@ -26,8 +26,8 @@ from chaosctl.services.experiment.application_model import ApplicationExpect
 from chaosctl.support.text import as_sentence
 
 IGNORE_FIRST = (
-    "Settle the differences to review first, and then run `chaosctl check`. The lines below may change, "
-    "because they leave out the tables and columns that you ignore."
+    "Resolve the differences to review first, and then run `chaosctl check`. The lines below may change, "
+    "because they omit the tables and columns that you ignore."
 )
 
 
@@ -212,15 +212,15 @@ def _doubts(first: Suspect, group: list[Suspect], repetitions: _Repetitions, sea
     """Yield the sentences that say why a finding is not certain."""
     if first.symptom.is_question:
         if first.symptom.is_about_abort and len(keys_of(group)) > 1:
-            yield "Other trials left something else. Each line below allows one ending, so add only the right ones."
+            yield "Other trials left something else. Each line below allows one outcome, so add only the valid ones."
         return
     if first.symptom.doubt:
         yield first.symptom.doubt
     if not any(suspect.name in repetitions.trial_names for suspect in group):
-        why = search.why_not_repeated or "its message did not come, or it was no suspect during the search"
-        yield f"It was not repeated on new servers: {as_sentence(why)}"
+        why = search.why_not_repeated or "its message was not seen, or it was not a suspect during the search"
+        yield f"It was not rerun on fresh servers: {as_sentence(why)}"
     elif first.name not in repetitions.wrong_again:
-        yield "It did not happen again on new servers, so it needs an earlier fault or a rare order."
+        yield "It did not reproduce on fresh servers, so it needs an earlier fault or a rare interleaving."
 
 
 def _requests_of(group: list[Suspect]) -> list[str]:

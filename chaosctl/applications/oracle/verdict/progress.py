@@ -64,7 +64,7 @@ class PlanProgress:
                 continue
             is_replaced = trial.injection.is_serialized and entry.fallback and entry.fallback.name in planned
             if trial.not_injected_reason and not is_replaced:
-                names_by_reason[f"did not happen: {trial.not_injected_reason}"].append(entry.name)
+                names_by_reason[f"could not be injected: {trial.not_injected_reason}"].append(entry.name)
         return dict(names_by_reason)
 
     def pairs_not_raced(self, tested: list[KnownRequest]) -> Iterator[str]:
@@ -120,7 +120,7 @@ class PlanProgress:
         for entry, trial in required:
             if entry.covers not in covered and entry.covers not in reported:
                 reported.add(entry.covers)  # One sentence is enough for all its trials.
-                yield f"A trial did not happen: {entry.name}. The reason: {trial.not_injected_reason}."
+                yield f"A trial was not injected: {entry.name}. The reason: {trial.not_injected_reason}."
 
     def gaps_of_read_errors(self) -> Iterator[str]:
         for trial in self._trials:  # A follow-up has the name of its failover, and must not hide its error.

@@ -37,8 +37,8 @@ UNSEEN_JOB = (
 )
 
 VARYING_CALLS = (
-    "{request} calls {stub} more or less often even without a fault. That may be the bug, as when two workers take one "
-    'job. Only if each such call is meant, add "{stub}" to expect.ignore.'
+    "{request} calls {stub} a varying number of times even without a fault. That may be the bug, as when two workers "
+    'take one job. Only if each such call is intended, add "{stub}" to expect.ignore.'
 )
 
 
@@ -127,7 +127,7 @@ def _unread_stores(reference: ReferenceBehavior, requests: Sequence[str]) -> Ite
     for (store, why), request in first_user.items():
         if not reference.is_ignored(store):
             advice = UNREAD_ADVICE.format(store)
-            yield _Gap(f"{request} uses {store}, which {why}. A lost write there would not show. {advice}")
+            yield _Gap(f"{request} uses {store}, which {why}. A lost write there would go undetected. {advice}")
 
 
 def _unseen_jobs(reference: ReferenceBehavior, requests: list[KnownRequest]) -> Iterator[_Gap]:
@@ -210,7 +210,9 @@ def _writes_without_change(reference: ReferenceBehavior, request: KnownRequest) 
         if is_read:
             is_changed = _means_one_of(table, reference.scope([request.name]).tables)
             if not is_changed:
-                yield _NotCompared("Writes that change nothing, are undone, or only set a recent time to now", [table])
+                yield _NotCompared(
+                    "Writes that change nothing, are rolled back, or only set a recent time to now", [table]
+                )
             continue
         # A write to a view or a partition shows as a change of a table that no statement names.
         may_be_alias = not is_too_large and _changes_without_write(reference, request)
@@ -218,7 +220,7 @@ def _writes_without_change(reference: ReferenceBehavior, request: KnownRequest) 
         if may_be_alias or request.unread_stores:
             yield _NotCompared("Written, but not read under that name", [table])
         else:
-            why = "is too large to compare" if is_too_large else "is no table that chaosctl can read"
+            why = "is too large to compare" if is_too_large else "is not a table that chaosctl can read"
             yield _Gap(f"{request.name} writes to {table}, which {why}. {UNREAD_ADVICE.format(table)}")
 
 
@@ -256,7 +258,7 @@ def _times_and_orders(change: Change) -> Iterator[_Omission]:
         if name.startswith(Trait.ORDER):
             orders.add(f"{change.table}.{name.removeprefix(Trait.ORDER)}")
     yield _NotCompared("Differences in times that the clock could explain", times)
-    yield _NotCompared("The order within arrays, where it varies or two requests meet", orders)
+    yield _NotCompared("The order within arrays, where it varies or two requests race", orders)
 
 
 def _what_varies(reference: ReferenceBehavior, tested: Sequence[str]) -> Iterator[_Omission]:
@@ -303,7 +305,7 @@ def _unreliable_effects(reference: ReferenceBehavior, request: KnownRequest) -> 
         if len(set(counts)) > 1:
             yield _Gap(
                 f'Without a fault, "{name}" happens {min(counts)} to {max(counts)} times for one {request.name}, so '
-                "no trial can tell what is right. Send a request of its own for each way to end."
+                "no trial can tell what is right. Send a separate request for each outcome."
             )
         # An entry of `operations` must cause each effect once. A request of a scenario may rightly cause several.
         elif request.is_operation and not effect.may_repeat and max(counts, default=0) > 1:
@@ -340,7 +342,7 @@ def _without_aimed_fault(reference: ReferenceBehavior, request: KnownRequest) ->
         if change.store in stores_with_commit:
             written_indirectly.add(change.table)
         else:
-            yield _Gap(f"{request.name} changes {change.table} without a commit at which a fault could aim.")
+            yield _Gap(f"{request.name} changes {change.table} without a commit that a fault could target.")
     if written_indirectly:
         tables = ", ".join(sorted(written_indirectly))
         yield _NotTested(

@@ -21,11 +21,11 @@ def failover_remarks(trials: Iterable[Trial], warm_up: WarmUp) -> Iterator[str]:
             absences_by_fault[trial.fault.failed_service, _STATES[trial.active_failure]].append(trial.injection.absence)
     for (name, state), absences in sorted(absences_by_fault.items()):
         if times := [each.failover_s for each in absences if each.failover_s is not None]:
-            yield f"{name}: another replica took over {max(times):.1f} s after the active one was {state}."
+            yield f"{name}: another replica became active {max(times):.1f} s after the active one was {state}."
         else:
             length_s = max(each.length_s for each in absences)
             advice = _how_to_outlast(name, warm_up, max(each.lease_s for each in absences))
-            yield f"{name}: no replica took over while the active one was {state} for {length_s:.0f} s. {advice}"
+            yield f"{name}: no failover happened while the active replica was {state} for {length_s:.0f} s. {advice}"
 
 
 def untested_failovers(trials: list[Trial], warm_up: WarmUp) -> Iterator[str]:
@@ -47,13 +47,13 @@ def absence_details(trial: Trial, *, is_repeated: bool) -> Iterator[str]:
     if absence is None or not isinstance(fault, FailoverTrial):
         return
     role = "standby" if fault.standby else "active replica"
-    failover = "" if absence.failover_s is None else f" Another replica took over after {absence.failover_s:.1f} s."
+    failover = "" if absence.failover_s is None else f" Another replica became active after {absence.failover_s:.1f} s."
     what = f"was {_STATES[fault.by]} for {absence.length_s:.1f} s" if absence.length_s else "lost one connection"
     yield f"The {role} {absence.node} {what}.{failover}"
     if trial.is_follow_up:
-        yield "This request came after it was back."
+        yield "This request was sent after it had recovered."
     if is_repeated and not trial.hits_active_replica:
-        yield "Two replicas may lead at once."
+        yield "Two replicas may be active at once (split brain)."
 
 
 def _how_to_outlast(name: str, warm_up: WarmUp, lease_s: float) -> str:
@@ -63,5 +63,5 @@ def _how_to_outlast(name: str, warm_up: WarmUp, lease_s: float) -> str:
         return "If its jobs have a longer lease, shorten that or raise `settle`."
     lease = f"A lease in {', '.join(service.leases)}" if service.leases else "Its lock"
     if lease_s:
-        return f"{lease} had {lease_s:.0f} s left, and was not outlasted. Shorten it, or raise `recovery_timeout`."
-    return f"{lease} was not outlasted. If it expires, shorten it or raise `recovery_timeout`."
+        return f"{lease} had {lease_s:.0f} s left, and did not expire. Shorten it, or raise `recovery_timeout`."
+    return f"{lease} did not expire. If it has a TTL, shorten that or raise `recovery_timeout`."

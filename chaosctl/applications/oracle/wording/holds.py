@@ -9,10 +9,10 @@ from chaosctl.applications.records.trials import Trial
 TIMER_ADVICE = "Shorten that timer for the test, or raise recovery_timeout."
 
 _OUTLASTED = {
-    "recovery": "meanwhile, a program ended a prepared branch",
-    "timer": "meanwhile, a check-back or a sweeper came",
-    "timeout": "it arrived after the caller had given up",
-    "compensation": "it arrived after the caller had given up",
+    "recovery": "meanwhile, a program resolved a prepared branch",
+    "timer": "meanwhile, a check-back or a sweeper ran",
+    "timeout": "it arrived after the caller had timed out",
+    "compensation": "it arrived after the caller had timed out",
 }
 
 
@@ -28,7 +28,7 @@ def how_held(trial: Trial) -> list[str]:
     if trial.until in _OUTLASTED:
         return [f"{held}: {trial.hold.not_outlasted or _OUTLASTED[trial.until]}."]
     if call := trial.hold.timed_out_call:
-        return [f"{_held_message(trial)} was held for so long that a program gave up waiting for {call}."]
+        return [f"{_held_message(trial)} was held for so long that a program timed out waiting for {call}."]
     return []
 
 

@@ -3,7 +3,7 @@
 A trial may have hundreds of messages, each of which is a `Hop`. A finding shows only a few, each with a note:
 
     api -> db    INSERT orders
-    api -> db    COMMIT             commit 1 of 2, fault at its answer, lasted
+    api -> db    COMMIT             commit 1 of 2, fault at its response, durable
     api -> db    INSERT receipts    never sent
 """
 
@@ -225,7 +225,7 @@ class _Commits:
         return numbers
 
     def note(self, hop: Hop) -> str:
-        """Return what became of a message, such as "commit 1 of 3, fault at its answer, lasted"."""
+        """Return what became of a message, such as "commit 1 of 3, fault at its response, durable"."""
         parts = []
         if _is_in_retry(hop):
             parts.append("retry")
@@ -245,15 +245,15 @@ class _Commits:
         numbers = sorted(self._numbers[hop.id] for hop in lasted if hop.id in self._numbers)
         when = "Before the retry" if has_retry else "In this trial"
         which = f"{plural(len(numbers), 'commit')} {_ranges(numbers)}" if numbers else "no commit"
-        sentence = f"{when}, {which} of {len(self._expected)} lasted."
+        sentence = f"{when}, {which} of {len(self._expected)} became durable."
         if unexpected_count := len(lasted) - len(numbers):
-            sentence += f" The database also confirmed {count_text(unexpected_count, 'further commit')}."
+            sentence += f" The database also acknowledged {count_text(unexpected_count, 'further commit')}."
         return sentence
 
 
 def _fault_text(hop: Hop, trial: Trial) -> str:
     if not _is_hit_itself(hop):
-        return "fault at its answer"
+        return "fault at its response"
     # A failover holds only the message of its trigger. The failed replica may lose further messages.
     if isinstance(trial.fault, FailoverTrial):
         is_held = trial.active_failure != "crash" and has_label(hop.label, trial.fault.when.message)
@@ -267,8 +267,8 @@ def _fate_text(hop: Hop) -> str:
     if hop.sql:
         texts["empty"] = "no row"
     if hop.commits:
-        texts["confirmed"] = "lasted" if hop.sql else "confirmed"
-        texts["unknown"] = "may have lasted"
+        texts["confirmed"] = "durable" if hop.sql else "confirmed"
+        texts["unknown"] = "may be durable"
     return texts.get(hop.fate, "")
 
 

@@ -17,25 +17,27 @@ from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.records.warm_up import KnownRequest, UsualMessage, WarmUp
 from chaosctl.applications.reference.table_names import is_among
 
-_ONE_TRANSACTION = "Make these writes in one transaction, and answer with a success only after its commit."
+_ONE_TRANSACTION = "Make these writes in one transaction, and return success only after its commit."
 _OUTBOX = "Commit a record of the remaining work with the data (an outbox), and retry that work until it is confirmed."
 _ONE_COMMAND = "Make these writes in one command, transaction or script."
 _IDEMPOTENCY_KEY = "Give the work an idempotency key, and check and store that key atomically with the effect."
 _ONE_CALL = "Let only one attempt claim the work before it calls, and send an idempotency key if the callee takes one."
-_UNDO_ONCE = "Let a compensation undo only what was done, and only once: record it in the transaction of its effect."
+_UNDO_ONCE = "Make a compensation undo only what was done, and only once: record it in the transaction of its effect."
 _ROW_LOCK = "Take a row lock before the read (SELECT ... FOR UPDATE), or let one UPDATE or a unique constraint decide."
 _ATOMIC_COMMAND = "Check and write in one atomic command or script, or hold a lock across both."
 _CACHE = "If one store is a cache, clear it after the commit and version its keys. Otherwise, hold a lock across both."
-_FENCING = "Guard the write with a fencing token or a conditional write, because any lock or lease can be outlasted."
-_DURABLE = "Let the server sync to disk before it confirms, or keep this data in one that does."
-_LATE_ACK = "Mark or acknowledge a job only after its work is done, and commit the job with its data (an outbox)."
-_BARRIER = "Let a compensation undo only what was done, and leave a record that refuses the step if it comes later."
-_DECISION = "Store the decision before the second phase, and let a recovery end each prepared branch by it."
-_ONE_LEADER = "Let a replica lead only while the store confirms its lease, and guard its writes with a fencing token."
-_ONE_OUTCOME = "Let the check-back or sweeper store its decision in a row that makes the late transaction fail."
-_CURSOR = (
-    "Let the reader mark each row as done, because rows can be committed in another order than that of their keys."
+_FENCING = (
+    "Guard the write with a fencing token or a conditional write, because any lock or lease can expire while in use."
 )
+_DURABLE = "Make the server fsync before it acknowledges, or keep this data in one that does."
+_LATE_ACK = "Mark or acknowledge a job only after its work is done, and commit the job with its data (an outbox)."
+_BARRIER = "Make a compensation undo only what was done, and leave a record that rejects the step if it arrives later."
+_DECISION = "Log the decision before the second phase, and resolve each prepared branch from it on recovery."
+_ONE_LEADER = (
+    "Let a replica be leader only while the store confirms its lease, and guard its writes with a fencing token."
+)
+_ONE_OUTCOME = "Let the check-back or sweeper store its decision in a row that makes the late transaction fail."
+_CURSOR = "Let the reader mark each row as done, because rows can be committed out of key order."
 
 _BY_KIND: dict[SymptomKind, str] = {
     "harms others": "Limit each cleanup and recovery to the rows of its own request.",
@@ -43,10 +45,10 @@ _BY_KIND: dict[SymptomKind, str] = {
     "in doubt": _DECISION,
     "repeats a part": _IDEMPOTENCY_KEY,
     "deadlock": "Take locks in the same order everywhere, and retry the transaction after a deadlock.",
-    "refused": "Retry the transaction after a conflict, or answer with 409.",
+    "refused": "Retry the transaction after a conflict, or return 409.",
     "hangs": "Set a timeout on that call.",
     "not undone": "Record each step first, retry its compensation until confirmed, and make that idempotent.",
-    "unfinished": "Let a recovery job finish or undo the rows that stay in this state.",
+    "unfinished": "Let a recovery job finish or roll back the rows that stay in this state.",
     "stays wrong": "After an error, roll back or discard the connection, and reset what the program keeps in memory.",
 }
 

@@ -2,8 +2,8 @@
 
 Most titles have three parts:
 
-    Acknowledged work is doubled.                               `rules/harm.py`
-    POST /votes/*, answered with 201:                           `_how_sent`
+    Acknowledged work is duplicated.                            `rules/harm.py`
+    POST /votes/*, with status 201:                             `_how_sent`
     totals.votes rose by 2. Without a fault, it rises by 1.     `differences.py`
 
 The last two parts fill the template of the anomaly's type, here "{sent}: {difference}" (`rules/invariants.py`).
@@ -30,7 +30,9 @@ from chaosctl.applications.oracle.wording.holds import how_held
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.names import is_inside
 
-DEADLINE_ADVICE = "It was still so when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."
+DEADLINE_ADVICE = (
+    "That was still the case when chaosctl stopped waiting. If the work may take longer, raise expect.deadline."
+)
 
 REVIEW_QUESTION = "Does that difference matter?"
 
@@ -158,7 +160,7 @@ def _table_lines(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[Differen
         # The title already says 'trips.status stays "started"', so it should go on with another table.
         return sorted(lines, key=lambda line: line.table == anomaly.facts["table"])
     if anomaly.type is invariants.NOT_UNDONE:
-        # The title says "it gave up, but ...". If the abort has put back more than was taken, that is the harm to show.
+        # The title says "it aborted, but ...". If the abort has put back more than was taken, that is the harm to show.
         return _beginning_with(reversed_columns(anomaly, analysis), lines)
     if anomaly.type in (invariants.TOO_LITTLE, invariants.WORK_STUCK):
         # Work is missing, so the line for a status such as "started" says that it "stays" so.
@@ -245,28 +247,28 @@ def _facts(anomaly: TrialAnomaly, lines: list[DifferenceLine], subjects: list[st
 
 def _how_sent(trial: Trial) -> str:
     if trial.race == "twice":
-        how = "sent twice at once"
+        how = "sent twice concurrently"
     elif trial.race == "two-users":
-        how = "sent by two users at once"
+        how = "sent by two users concurrently"
     elif trial.race == "together":
         how = f"sent together with {trial.requests[-1]}"
     elif len(trial.answers) > 1:
-        how = "sent again after an error"
+        how = "retried after an error"
     else:
         status = trial.answers[0].status if trial.answers else ""
-        how = "with no answer" if status == "no answer" else f"answered with {status}"
+        how = "with no response" if status == "no answer" else f"with status {status}"
 
     if trial.has_stalled_leader:
         how += f", with a pause of the active {trial.fault.failed_service}"
     elif trial.hold.expired_lock:
-        how += f", with a stall of {trial.hold.held_s:.0f} s that outlasted its lock"
+        how += f", with a stall of {trial.hold.held_s:.0f} s during which its lock expired"
     return f"{trial.requests[0]}, {how}"
 
 
 def _how_aborted(anomaly: TrialAnomaly, trial: Trial) -> str:
     """Return the words for an abort. They are cautious if a client got a success, as only the rows then suggest it."""
     if all(answer.is_error or answer.is_refusal for answer in trial.answers):
-        return "it gave up"
+        return "it aborted"
     is_other_attempt_done = anomaly.ending is Ending.ONE_UNDONE
     return "one attempt looks aborted" if is_other_attempt_done else "its work looks aborted"
 
@@ -280,7 +282,7 @@ def _missing_work_text(anomaly: TrialAnomaly, analysis: TrialAnalysis) -> str:
     if no_fault := analysis.diff_for(Ending.NO_FAULT):
         for line in _lines_against(no_fault, analysis):
             if line.trend == "less":
-                return f" Nor is it done: {line.as_sentence(no_fault.ending)}"
+                return f" Nor is it complete: {line.as_sentence(no_fault.ending)}"
     return ""
 
 
@@ -326,7 +328,7 @@ def _further_evidence(diagnosis: Diagnosis, analysis: TrialAnalysis) -> list[str
         # The failed attempt should have done none of its work or all of it, so compare the trial with both.
         return _sentence_per_ending([between.lower, between.upper], analysis)
     if anomaly.type is invariants.SCENARIO_FAILS:  # Its title has only the failed assertion, and not the request.
-        return [f"{_how_sent(analysis.trial)}. The scenario went on, and printed:", *anomaly.details]
+        return [f"{_how_sent(analysis.trial)}. The scenario continued, and printed:", *anomaly.details]
     if anomaly.ending is Ending.TWICE:
         # One row less than after two requests looks like a correct retry, unless we also show what was doubled.
         no_fault = analysis.diff_for(Ending.NO_FAULT)

@@ -140,7 +140,7 @@ class ResponseReader:
             # If the response is complete already, only the bytes after it are wrong, such as a body after status 204.
             # The response then counts, but the connection is not used again.
             if self.response is None:
-                raise ValueError(f"the answer is malformed: {error.__context__ or error}") from error
+                raise ValueError(f"the response is malformed: {error.__context__ or error}") from error
 
     def close(self) -> None:
         """Free the buffers at once.
@@ -191,7 +191,7 @@ class ResponseReader:
         """
         is_chunked = "chunked" in self._headers.get(b"transfer-encoding", "").lower()
         if not self._status or is_chunked or b"content-length" in self._headers:
-            raise ValueError("the connection was closed without a complete answer")
+            raise ValueError("the connection was closed without a complete response")
         self.on_message_complete()
 
 
@@ -223,4 +223,4 @@ def _decompress(body: bytes, encoding: str) -> bytes:
 
 def _check_size(size: int) -> None:
     if size > MAX_RESPONSE_BYTES:
-        raise ValueError(f"the answer has more than {MAX_RESPONSE_BYTES} bytes")
+        raise ValueError(f"the response has more than {MAX_RESPONSE_BYTES} bytes")

@@ -192,7 +192,7 @@ def _relay(session: HttpSession, order: RelayOrder) -> None:
     try:
         response = session.relay(request, order.patience_s)
     except Indeterminate as error:  # Its text has the whole URL, which may have a token.
-        raise Indeterminate(f"no answer: {error.__cause__}") from error
+        raise Indeterminate(f"no response: {error.__cause__}") from error
     if Path(order.file).exists():
         Path(order.response_file).write_bytes(msgspec.msgpack.encode(response))
     status = response.status

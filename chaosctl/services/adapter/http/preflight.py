@@ -59,7 +59,7 @@ class Expectation(msgspec.Struct, frozen=True):
         if self.fits(value) or (value is None and self.may_be_missing):
             return
         path = exchange.request.answer
-        place = f'at "{path}"' if path else "as the whole answer"
+        place = f'at "{path}"' if path else "as the whole response"
         raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=self._hint_for(value, exchange))
 
     def _hint_for(self, value: object, exchange: Exchange) -> str:
@@ -70,9 +70,9 @@ class Expectation(msgspec.Struct, frozen=True):
         if value is not None or any(item.lacks_answer for item in exchange.request.matchers.missing):
             hint = suggest_path(exchange.document, exchange.request.answer, self.fits)
         if not hint and value is ABSENT and self.may_be_missing:
-            hint = ' If this answer means that nothing is there, set missing = "absent".'
+            hint = ' If this response means that no value exists, set missing = "absent".'
         if not hint and isinstance(value, str) and self.may_be_missing:
-            hint = ' If this answer means that nothing is there, set missing = { contains = "a part of it" }.'
+            hint = ' If this response means that no value exists, set missing = { contains = "a part of it" }.'
         return hint
 
 
@@ -101,7 +101,7 @@ def with_advice(mismatch: RequestMismatch, operation: str, expected: Expectation
     if expected and expected.after and not mismatch.hint:
         return f"{error} Correct the path of `{operation}` or `{expected.after}`."
     if mismatch.status == HTTPStatus.NOT_FOUND and operation in ("read", "dequeue"):
-        return f"{error} If nothing is there yet, set missing = 404."
+        return f"{error} If no value exists yet, set missing = 404."
     return error
 
 

@@ -125,7 +125,7 @@ class HttpSession:
         with STOPWATCH:
             has_lock = self._login_lock.acquire(timeout=self._timeout_s)
         if not has_lock:
-            raise Refused("login: no answer")
+            raise Refused("login: no response")
         try:
             token = self._token  # Read once: another thread clears it when the service rejects it.
             if token is None:

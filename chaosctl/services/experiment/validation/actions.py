@@ -173,7 +173,9 @@ def _check_keys(
     else:
         tells_leader = scope.can_ask_service_for_leader  # Through the class of the server.
     if action.leader_only and not tells_leader:
-        scope.diagnostics.add((*path, "leader_only"), "needs a `leader` request, which tells who leads.", at_key=True)
+        scope.diagnostics.add(
+            (*path, "leader_only"), "needs a `leader` request, which identifies the leader.", at_key=True
+        )
 
     addresses = () if service.kind else scope.service_placeholders()
     if action.run:

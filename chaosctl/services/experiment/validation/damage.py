@@ -86,9 +86,9 @@ def _problem(crash: Crash, count: int, limit: int, node_count: int) -> str:
     if not limit:
         return (
             f'"{crash.disk}" needs at least 3 nodes, and this service has {node_count}. Only a minority may be '
-            "damaged, because the others must have the data and go on serving. Add nodes, or remove `disk`."
+            "damaged, because the others must have the data and stay available. Add nodes, or remove `disk`."
         )
     return (
         f"would damage the data of {count} of the {node_count} nodes in this run. Only a minority may be damaged, "
-        "because the others must have the data and go on serving. Target fewer nodes, or the same ones in each crash."
+        "because the others must have the data and stay available. Target fewer nodes, or the same ones in each crash."
     )

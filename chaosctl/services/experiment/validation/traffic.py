@@ -18,7 +18,7 @@ from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.support.answer_labels import AnswerKind
 
 NEEDS_LABELS = 'needs labels, which messages have only with network = "streams".'
-_NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
+_NO_DUPLICATES = "cannot affect the requests of clients: the service would have to execute them twice."
 NEEDS_START = "needs `start`: chaosctl did not start the nodes at these `endpoints`."
 
 
@@ -96,7 +96,7 @@ def check_link_fault(scope: Scope[ServiceExperiment], fault: LinkFault, path: Ke
         if scope.has_labels:
             meaning = 'a label such as "INSERT payments"'
         else:
-            meaning = "a client's operation: chaosctl sees no single messages between the nodes of a service"
+            meaning = "a client's operation: chaosctl cannot see individual messages between the nodes of a service"
         problem = f"needs `message`, {meaning}."
         scope.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)
 
@@ -110,5 +110,7 @@ def _check_status(scope: Scope[ServiceExperiment], fault: Status, path: KeyPath)
         return
     is_answer = f"{AnswerKind.OK} " in label  # Other words may come first, as in the label of a part of an answer.
     if is_answer or label in client_messages(scope.experiment):
-        problem = 'answers a call of one service to another. Name its label, such as "POST /pay" or "SMTP message".'
+        problem = (
+            'responds to a call from one service to another. Name its label, such as "POST /pay" or "SMTP message".'
+        )
         scope.diagnostics.add(path, problem, at_key=True)

@@ -54,7 +54,7 @@ def test_a_try_comes_after_its_cancel_however_the_services_are_written(old, new)
 
 def test_a_write_after_its_lock_has_expired_is_found_and_a_fencing_token_passes():
     copy_example("lock")
-    assert "outlasted its lock: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED)
+    assert "its lock expired: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED)
     run_trial("fixed", LATE_WRITE | {"when": LATE_WRITE["when"] | {"nth": 2}}, ExitCode.PASSED)
 
 
@@ -78,7 +78,7 @@ def plant_lock(kind):
 @pytest.mark.parametrize("kind", ["setnx", "extended", "row"])
 def test_each_kind_of_lock_is_outlasted(kind):
     setting = plant_lock(kind)
-    assert "outlasted its lock: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED, setting)
+    assert "its lock expired: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED, setting)
     run_trial("fixed", LATE_WRITE, ExitCode.PASSED, setting)
 
 
@@ -146,7 +146,7 @@ def test_each_kind_of_timer_is_outlasted(kind):
 def test_a_check_back_that_comes_too_late_is_named():
     copy_example("half-message")
     Path("topup.py").write_text(Path("topup.py").read_text().replace("'2 seconds'", "'1 hour'"))
-    assert "no check-back or sweeper came within" in run_trial("early-rollback", LATE_DEBIT, ExitCode.UNKNOWN)
+    assert "no check-back or sweeper ran within" in run_trial("early-rollback", LATE_DEBIT, ExitCode.UNKNOWN)
 
 
 def test_a_cursor_is_seen_to_skip_a_row_and_marked_rows_pass():

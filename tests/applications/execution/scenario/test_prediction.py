@@ -78,7 +78,7 @@ DEPENDENT = {
 
 @pytest.mark.parametrize(("later", "paid"), DEPENDENT.values(), ids=DEPENDENT)
 def test_request_that_needs_the_pending_answer_is_not_predicted(later, paid):
-    with pytest.raises(Unpredictable, match="a value from the answer"):
+    with pytest.raises(Unpredictable, match="a value from the response"):
         predicted(later, paid=paid)
 
 
