@@ -378,7 +378,7 @@ def test_null_is_unknown_reports_an_answer_that_differs_from_its_request(check, 
     history = json_history(f"0 txn {transaction}", '1 txn [["r","x",null]] = [["r","x",1]]')
     result = check(history, "--model", "rw-register", "--null-is-unknown")
     assert result.code == UNKNOWN
-    assert "other micro-operations" in " ".join(result.output.split())
+    assert "different micro-operations" in " ".join(result.output.split())
 
 
 def test_transactions_assume_that_unwritten_values_existed(check):

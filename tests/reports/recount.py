@@ -246,7 +246,7 @@ COUNTS = {
     "transfer compensated twice": lambda run: run.transfers_applied((-1, 0)),
     "acknowledged request not completed": lambda run: len(run.ok("transfer")) - run.transfers_applied((1, 1)),
     "order sold twice": lambda run: run.sales_by(0).count(2),
-    "unit sold beyond the stock": lambda run: sum(max(0, sold - run.options["units"]) for sold in run.sales_by(1)),
+    "unit oversold": lambda run: sum(max(0, sold - run.options["units"]) for sold in run.sales_by(1)),
     "read stale by more than (.*) s": Recount.outdated_stock,
     "read stale": Recount.stale_reads,
     "acknowledged write lost": Recount.lost_writes,
@@ -254,7 +254,7 @@ COUNTS = {
         run.missing_at_end(*nodes.split(" or ")) - run.missing_at_end("n1")
     ),
     "hinted write never handed off to (.*)": lambda run, node: len(run.missing_at_end(node)),
-    "key still different between replicas": lambda run: _with_several_values(read.result for read in run.final("read")),
+    "key still divergent across replicas": lambda run: _with_several_values(read.result for read in run.final("read")),
     "read older than the client's own write": lambda run: run.reads_behind("write", of_same_client=True),
     "read older than the client's earlier read": lambda run: run.reads_behind("read", of_same_client=True),
     "response with an overwritten value": lambda run: run.reads_behind("read", of_same_client=False),
@@ -273,7 +273,7 @@ COUNTS = {
     "committed command missing on a new leader": Recount.conflicting_commands,
     "task applied more than once": lambda run: _with_several_values((e.task, e.run) for e in run.events("finished")),
     "task of a stale leader started": Recount.stale_tasks,
-    "crashed node overlooked": Recount.overlooked_crashes,
+    "crashed node not detected": Recount.overlooked_crashes,
     "running node still suspected": lambda run: len(
         {node for call in run.ok("suspects")[-10:] for node in call.result}
     ),

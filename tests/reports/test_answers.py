@@ -63,6 +63,7 @@ def test_a_users_check_states_its_damage_and_its_counts_mean_nothing(damage, ans
     text = screen('system.pattern = "single"\nexpect.checks = ["seats.py"]', exit_code=1)
     assert f"consistency   {answer} (1 of " in text
     assert "doubled" not in text
+    assert "duplicated" not in text
 
 
 def test_a_damage_without_a_number_is_bad_input():

@@ -67,7 +67,7 @@ def test_threshold_names_its_type(store):
 
 def test_evidence_has_expectation_findings_and_fault(store):
     text = unwrapped(terminal_report(store(*failed_run()), width=400, show_all=True))
-    assert "expected At most one" in text
+    assert "expected Each term has at most one" in text
     assert "evidence 4.500 s n1 and n2 led term 1" in text
     assert 'fault partition "split" isolates n1 from 4.000 s to 6.000 s' in text
     assert "next chaosctl report --transcript --from 0ms --to 4501ms" in text

@@ -193,7 +193,7 @@ def test_evidence_names_the_latest_fault(store, at_ms, fault):
 def test_likely_causes_are_named(store):
     builder = RunBuilder(pattern="").call(at_ms=0, took_ms=2, f="echo").call(10, 2, "fail:not-supported", f="cas")
     builder.event(3005, "n1", "exited", role="runner", status=1, expected=False)
-    why = "n1 exited on its own at 3.005 s with status 1."
+    why = "n1 exited unexpectedly at 3.005 s with status 1."
     run = store(builder, PASS | {"verdict": "unknown", "why": why, "reasons": [why]})
 
     log = run.folder / "nodes" / "n1" / "stderr.log"

@@ -30,7 +30,7 @@ from chaosctl.support.units import NS_PER_MS, NS_PER_S
 MAX_FINAL_WINDOW_NS = 500 * NS_PER_MS
 """A property counts as true "at the end" if it was true at some moment in a window of this length."""
 
-KEEP_DISK_ADVICE = 'A second run with disk = "keep" tells whether that is the cause.'
+KEEP_DISK_ADVICE = 'A second run with disk = "keep" shows whether that is the cause.'
 """The advice for a finding that may have arisen only because a fault erased data from a node's disk."""
 
 REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver".'

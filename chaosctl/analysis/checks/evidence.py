@@ -47,7 +47,7 @@ def timed_evidence(
     Set `comma` if the time must be set apart from the text, as in "n1 answered 5, at 1.250 s".
     """
     # A table shows the time in a column of its own, and so uses a second text without it. For a time before 0 we leave
-    # that text empty. The table then uses the full text, which explains the negative time with "during the start".
+    # that text empty. The table then uses the full text, which explains the negative time with "during startup".
     untimed = f"{text}{suffix}" if time_ns >= 0 else ""
     separator = ", " if comma else " "
     return Evidence(f"{text}{separator}{at_time(time_ns)}{suffix}", time_ns=time_ns, untimed_text=untimed, **rows)
@@ -76,8 +76,8 @@ def at_time(time_ns: int) -> str:
 
 
 def time_text(time_ns: int) -> str:
-    """Format a time as "1.250 s", or as "during the start" if it is negative."""
-    return f"{time_ns / NS_PER_S:.3f} s" if time_ns >= 0 else "during the start"
+    """Format a time as "1.250 s", or as "during startup" if it is negative."""
+    return f"{time_ns / NS_PER_S:.3f} s" if time_ns >= 0 else "during startup"
 
 
 def client_name(operation: Operation) -> str:
@@ -121,12 +121,12 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     """Return a successful or unanswered call as a sentence: "c5 wrote 42 to key 1 through n5".
 
     The call must not have failed: such a call had no effect, and the consistency checks leave it out of every order.
-    Pass `key` if the values are `[key, value]`. `mark_unanswered` adds ", no answer" to an unanswered write.
+    Pass `key` if the values are `[key, value]`. `mark_unanswered` adds ", no response" to an unanswered write.
 
     Clients have names such as c5, and nodes such as n5. For example:
 
         c5 wrote 42 to key 1 through n5
-        c2 replaced 42 with 7 in key 1 through n3, no answer
+        c2 replaced 42 with 7 in key 1 through n3, no response
         c1 read 7 from key 1 through n2
         c4 completed dequeue through n1: "a"
     """
@@ -139,7 +139,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     node = call.node
     through = f" through {node}" if node else ""
     request = f if argument is None else f"{f} {value_text(argument)}"
-    no_answer_mark = ", no answer" if mark_unanswered and not is_answered else ""
+    no_answer_mark = ", no response" if mark_unanswered and not is_answered else ""
 
     def key_text(preposition: str) -> str:
         """Return " to key 1" for the preposition "to", or nothing if the call has no key."""
@@ -153,7 +153,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
         return f"{caller} replaced {old} with {new}{key_text('in')}{through}{no_answer_mark}"
     if not is_answered:
         to_node = f" to {node}" if node else ""
-        return f"{caller} sent {request}{key_text('for')}{to_node} and got no answer"
+        return f"{caller} sent {request}{key_text('for')}{to_node} and got no response"
     if f in ("read", "get"):
         return f"{caller} read {value_text(result)}{key_text('from')}{through}"
     completion = f"{caller} completed {request}{key_text('on')}{through}"

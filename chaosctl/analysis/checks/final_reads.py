@@ -20,7 +20,7 @@ from chaosctl.analysis.verdict.result import CheckResult, passed, untested
 
 def no_final_read() -> CheckResult:
     """Return the result for a history that does not show the final state."""
-    why = "Nothing was compared: no read began after the last add."
+    why = "Nothing to check: no read began after the last add."
     return untested(why).with_advice("End the history with a read.")
 
 
@@ -48,8 +48,8 @@ def result_of_prefix(reads: list[Call]) -> CheckResult:
     Such a run is only a prefix of a whole run. It stops before the final reads, so it cannot show a lost update.
     """
     if not reads:
-        return untested("No read was answered.")
-    return passed("Every read was possible. The run has no final reads, which would show a loss.", reads=len(reads))
+        return untested("No read succeeded.")
+    return passed("Every read was valid. The run has no final reads, which would show a loss.", reads=len(reads))
 
 
 def marks_final_reads(recording: Recording) -> bool:
@@ -83,4 +83,4 @@ def unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
 
 def why_unread(unread: set[str]) -> str:
     """Return the reason of a result that is unknown because of these nodes."""
-    return f"{', '.join(sorted(unread))} answered no final read."
+    return f"{', '.join(sorted(unread))} completed no final read."

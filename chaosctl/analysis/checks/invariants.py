@@ -70,7 +70,7 @@ class InvariantCheck:
                     f"It was checked only until the variables of {row.node} exceeded {MAX_VARIABLES_BYTES // 1024} KiB "
                     f"{at_time(row.time)}."
                 )
-                advice = f'Lower workload.rate or duration, or show less of "{change.too_large}".'
+                advice = f'Lower workload.rate or duration, or expose less of "{change.too_large}".'
                 return untested(why).with_advice(advice)
             if change.is_starting:
                 without_values.add(row.node)
@@ -88,9 +88,9 @@ class InvariantCheck:
 
         if not nodes:
             reason = "The run has recorded no variables."
-            return untested(reason).with_advice("If the roles show some now, run it again.")
+            return untested(reason).with_advice("If the roles expose some now, run it again.")
         if not change_count:
-            return untested("No variable changed while all nodes had started, so the invariant was not put to a test.")
+            return untested("No variable changed after all nodes had started, so the invariant was not exercised.")
         return passed(f"It held after {count_text(change_count, 'step')} that changed variables.", steps=change_count)
 
     def _result_of_breach(
@@ -102,9 +102,9 @@ class InvariantCheck:
         step: str,
     ) -> CheckResult:
         """Return the result if the invariant is false after the change `culprit`, which `step` puts into words."""
-        why = f"An invariant broke after this step of {culprit.node}: {step}."
+        why = f"An invariant was violated after this step of {culprit.node}: {step}."
         if rule := _rule_of(self._invariant):
-            why += f" The rule: {as_sentence(rule)}"
+            why += f" Invariant: {as_sentence(rule)}"
         # A message through a real broker can arrive before the variables of its sender are recorded. The replay
         # may then combine values that never existed at the same time.
         if self._pattern.broker(recording.info.options):

@@ -81,7 +81,7 @@ class MessageLog:
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if next(recording.messages(), None) is not None:
             return None
-        return not_applicable(recording, "The run kept no messages.")
+        return not_applicable(recording, "The run recorded no messages.")
 
 
 class KnownQuorum:
@@ -110,7 +110,7 @@ class NamedLeaders:
             return Reported("leader_seen").unmet_in(recording)
         if named_leaders(recording):
             return None
-        why = "No follower's answer to `leader` names the leader."
+        why = "No follower's response to `leader` names the leader."
         return not_applicable(recording, why)
 
 

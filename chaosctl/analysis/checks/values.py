@@ -58,4 +58,4 @@ def _unwrap(value: Any) -> Any:
     """Tell msgspec how to encode a `StrictValue`."""
     if isinstance(value, StrictValue):
         return value.value
-    raise TypeError(f"no JSON value: {type(value).__name__}")
+    raise TypeError(f"not a JSON value: {type(value).__name__}")

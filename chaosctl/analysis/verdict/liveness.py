@@ -14,7 +14,7 @@ A run gives the system that time in two periods, whose lengths the experiment fi
 This module sets a *time limit* for the finding, and compares it with the time that the system really had. For example,
 a crashed leader is back at 9.5 s, the system may need 2 s to recover, and the grace period ends at 10 s:
 
-    At the end, no node leads. The system may need 2 s, but it had only 0.5 s. Set grace = "2s".
+    At the end, there is no leader. The system may need 2 s, but it had only 0.5 s. Set grace = "2s".
 
 This result is *suspected*: it may be a bug, but the run does not prove that, so its verdict is unknown. A result is
 also suspected if a necessary node was down, or if a busy machine took the time away. A simulated node that is saturated

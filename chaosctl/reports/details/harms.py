@@ -8,7 +8,7 @@ count is also reported if no check forbids the harm, because the design allows i
 
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
-    convergence failed, 12 reads were stale     "1 of 5 keys still different between replicas", then the stale reads
+    convergence failed, 12 reads were stale     "1 of 5 keys still divergent across replicas", then the stale reads
     one-vote-a-term failed, and nothing else    "a protocol invariant was violated, but the data is intact"
 """
 
@@ -133,7 +133,7 @@ def ruled_out_harms(run: StoredRun) -> list[str]:
             phrases = main if check.harm.is_main else others
             phrases.append(f"no {check.harm.text}")
 
-    if _counted_harms(run):  # Next to a count of stale reads, for example, "no wrong answer" would mislead.
+    if _counted_harms(run):  # Next to a count of stale reads, for example, "no incorrect response" would mislead.
         others = []
     return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
 

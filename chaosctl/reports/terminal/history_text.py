@@ -1,10 +1,10 @@
 """The text report of `chaosctl check` for a history that another tool recorded, such as Jepsen.
 
-    FAIL    linearizable: No valid order of the operations explains this answer: process 1 read 2.
+    FAIL    linearizable: No valid order of the operations explains this response: process 1 read 2.
             h.edn (register, 4 rows of Jepsen's EDN)
             The rows have no times. chaosctl counts one millisecond per row.
 
-    linearizable: No valid order of the operations explains this answer: process 1 read 2.
+    linearizable: No valid order of the operations explains this response: process 1 read 2.
       process 0 wrote 1 at 0.001 s
       process 1 read 2 at 0.003 s
       longest valid order:

@@ -113,7 +113,7 @@ def test_an_old_run_is_held_against_a_new_invariant():
 
     write_toy(CUTS_ITS_LOG, LOG_IS_WHOLE)
 
-    assert "Without any fault, an invariant broke" in run_chaosctl(f"check {folder}", exit_code=1)
+    assert "Without any fault, an invariant was violated" in run_chaosctl(f"check {folder}", exit_code=1)
 
 
 def test_a_role_without_variables_records_none_and_its_old_runs_prove_no_invariant():
@@ -227,7 +227,7 @@ def test_a_growing_value_is_recorded_once_and_only_up_to_the_limit(growth):
     result = run(results="results")
 
     assert result.verdict == "unknown"
-    assert 'show less of "log"' in result.why
+    assert 'expose less of "log"' in result.why
     recorded = sum(json.dumps(row.fields).count("x") for row in read_run(result.folder).recording.events)
     assert 0.9 * MAX_VARIABLES_BYTES < recorded < MAX_VARIABLES_BYTES
 

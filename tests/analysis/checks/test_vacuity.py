@@ -213,7 +213,7 @@ def test_followers_may_refuse_what_the_leader_serves():
         (Sent("propose"), "Clients sent no propose."),
         (Succeeded("propose"), "No propose succeeded."),
         (Reported("learned"), 'No node reported the event "learned".'),
-        (MessageLog(), "The run kept no messages."),
+        (MessageLog(), "The run recorded no messages."),
         (KnownQuorum(), "The pattern declares no quorum."),
     ],
 )

@@ -63,7 +63,7 @@ def test_the_fault_before_the_first_repeated_delivery_is_blamed():
         run.call(at_ms, 5, f="dequeue", value=message)
 
     why = judge_check("single-delivery", end_steps(run).recording).why
-    assert why == "2 came out of the queue 3 times. The anomaly appeared after crash."
+    assert why == "2 was dequeued 3 times. The anomaly appeared after crash."
 
 
 def test_a_counter_does_not_show_which_writes_it_lacks():

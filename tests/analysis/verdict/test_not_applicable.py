@@ -36,5 +36,5 @@ def test_a_check_that_the_file_names_is_never_skipped(simulate):
 def test_a_minority_whose_clients_had_no_time_is_unknown_until_the_advice_is_followed(simulate):
     run = simulate(LEASE, 3, [isolate("n2", "401ms")])
     assert run.verdict == "unknown"
-    assert "Cut off n2 for at least 1.4 s" in run.why
+    assert "Isolate n2 for at least 1.4 s" in run.why
     assert simulate(LEASE, 3, [isolate("n2", "1.4s")]).finished.verdict.checks["minority-silent"].result == "pass"

@@ -112,7 +112,7 @@ def test_a_body_that_is_not_an_object_is_ignored(run_nodes):
 def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, behaviour, why):
     run = run_nodes(behaviour, "n2")
     assert problem_counts(run) == {"n2": {"malformed-answer": run.outcomes("echo").count("info")}}
-    assert (run.verdict, run.why) == ("fail", f"answers: n2 sent a malformed answer: {why}.")
+    assert (run.verdict, run.why) == ("fail", f"answers: n2 sent a malformed response: {why}.")
 
 
 @pytest.mark.thorough
@@ -129,7 +129,7 @@ def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     run = run_nodes("die", "n2")
     assert run.verdict == "fail"
     assert "on fire" in run.why
-    assert "n2 exited on its own" in run.why
+    assert "n2 exited unexpectedly" in run.why
     assert "status 7" in run.why
     assert problem_counts(run) == {"n2": {"died": 1}}
     assert "n2: exited on its own 1x" in problem_report(run)
@@ -202,7 +202,7 @@ def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
     assert problem_counts(run)["n2"]["died"] > 1
     assert answering_nodes(run) == {"n1"}
     assert run.verdict == "fail"
-    assert "during the start with status 7" in run.why
+    assert "during startup with status 7" in run.why
 
 
 @pytest.mark.thorough
@@ -245,12 +245,12 @@ restart_after = "100ms"
 @pytest.mark.parametrize(
     ("behaviour", "problems", "why"),
     [
-        ("die-at-restart", {"died": 1}, "n2 could not start again"),
-        ("silent-at-restart", {"no-init-ok": 1}, "n2 could not start again"),
+        ("die-at-restart", {"died": 1}, "n2 could not restart"),
+        ("silent-at-restart", {"no-init-ok": 1}, "n2 could not restart"),
         pytest.param(
             "die-and-hang-at-restart",
             {"died": 1, "no-init-ok": 1},
-            "n2 exited on its own",
+            "n2 exited unexpectedly",
             marks=pytest.mark.conformance,
         ),
     ],

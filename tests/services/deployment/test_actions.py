@@ -113,7 +113,7 @@ def test_a_node_that_does_not_come_back_from_an_upgrade_fails():
     faults = operator("upgrade", 'at = "900ms"')
     top_level = f'duration = "1s"\nrecovery_timeout = "1s"\nfaults = [{faults}]'
     verdict = run('upgrade = { start = ["false"], kill_after = "10ms" }', top_level, timeout="300ms").verdict
-    assert "n1 could not start again" in verdict.checks["progress"].why
+    assert "n1 could not restart" in verdict.checks["progress"].why
 
 
 @pytest.mark.conformance

@@ -71,7 +71,7 @@ def error(mode, duration="800ms"):
         ("exits", "pass"),
         long("exits-late", "pass"),
         long("refuses", "pass"),
-        long("stays-down", "fail: progress: n1 could not start again"),
+        long("stays-down", "fail: progress: n1 could not restart"),
     ],
 )
 def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):

@@ -105,7 +105,7 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
 @pytest.mark.parametrize(
     ("rule", "comparison", "outcome"),
     [
-        ("always", 'success = { cluster = { head = "{name}" } }', "all running members named n1"),
+        ("always", 'success = { cluster = { head = "{name}" } }', "all running members recognized n1"),
         ("forgets", 'same = ["me", "cluster.head"]', "n2: n1, n3: none"),
         ("never", 'success = { "cluster.head" = "{name}" }', "Not applicable: leader-agreed"),
     ],

@@ -366,7 +366,7 @@ def test_a_healthy_replica_does_not_hide_one_that_refuses_everything(run, tmp_pa
     (tmp_path / "server.py").write_text(CHANGING_SERVER)
     overrides = ("system.environment.BEHAVIOUR=stale-lock", "system.services.api.replicas=2")
     result = run(CHANGING_AUDITS.replace('target = "api"', 'target = "api-2"'), *overrides)
-    assert "api-2 refused every audit" in result.verdict.checks["progress"].why
+    assert "api-2 rejected every audit" in result.verdict.checks["progress"].why
 
 
 @pytest.mark.conformance

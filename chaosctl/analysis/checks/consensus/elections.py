@@ -42,10 +42,11 @@ from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm
 
 
 class ElectionSafety:
-    """At most one node leads in each term.
+    """Each term has at most one leader.
 
-    A service may tell its new role a moment before its new term, as Patroni does with its timeline. So the result is
-    unknown if two of its nodes led in one term, but one after the other, and the second went on to a higher term.
+    A service may report its new role a moment before its new term, as Patroni does with its timeline. So the result is
+    unknown if two of its nodes were leader in the same term without overlapping, and the second then advanced to a
+    higher term.
     """
 
     harm = Harm("two leaders in one term", is_main=False)
@@ -97,13 +98,13 @@ def _second_leader(
     if later:
         following = later[0]
         if following.term > disputed.term and following.start_ns - disputed.end_ns <= polling_precision_ns(recording):
-            explanation = f"They did not overlap, and {disputed.node} went on to term {following.term}, so {lag_hint}"
+            explanation = f"They did not overlap, and {disputed.node} advanced to term {following.term}, so {lag_hint}"
             return as_suspected(finding, explanation)
-    return replace(finding, why=f"{why} They did not overlap, so either the term was used again, or {lag_hint}")
+    return replace(finding, why=f"{why} They did not overlap, so either the term was reused, or {lag_hint}")
 
 
 class OneVoteATerm:
-    """A node votes for one candidate per term, also after a restart."""
+    """A node votes for one candidate per term, even across restarts."""
 
     timing = Timing.NO_ORDER
     needs = (Reported("voted"),)
@@ -122,7 +123,7 @@ class TermsGrow:
     """The term of a node never decreases, not even after a restart.
 
     The fencing tokens of a lease count as terms. Each role of a node has its own terms. A node may report that it
-    follows a leader before it has saved that term, and a crash may then lose it.
+    follows a leader before it has persisted that term, and a crash may then lose it.
     """
 
     timing = Timing.NODE_ORDER
@@ -136,7 +137,7 @@ class TermsGrow:
             for own_events in group_by_node(role_events).values():
                 if violation := _find_falling_term(own_events, unsaved):
                     return violation
-        return passed("No node went back to an earlier term.", events=len(events))
+        return passed("No node's term decreased.", events=len(events))
 
 
 def _find_falling_term(events: list[TermEvent], unsaved: set[str]) -> CheckResult | None:
@@ -166,7 +167,7 @@ def _find_falling_term(events: list[TermEvent], unsaved: set[str]) -> CheckResul
 
 
 class QuorumBacked:
-    """Every leader has the votes of a majority, and every lease its grants."""
+    """Every leader is elected by a majority, and every lease is granted by one."""
 
     timing = Timing.NODE_ORDER
     needs = (Reported("became_leader"), Reported("voted", "granted"), KnownQuorum(), CompleteRun())

@@ -36,7 +36,8 @@ from chaosctl.faults.node_faults import Operator
 class Obedience:
     """A worker starts no task of a leader whose epoch is lower than one it has seen.
 
-    An epoch is a number that grows with each new leader. A worker that has seen epoch 3 must refuse tasks of epoch 2.
+    An epoch is a number that increases with each new leader. A worker that has seen epoch 3 must reject tasks from
+    epoch 2.
     """
 
     timing = Timing.NODE_ORDER
@@ -56,18 +57,18 @@ class Obedience:
                         event_evidence(event, f"started task {event.task} of epoch {event.epoch}"),
                     )
                     return at_least_one(finding, "task of a stale leader", "started").about("task", event.task)
-        return passed("No worker ran a task of an old leader.", acts=len(events))
+        return passed("No worker ran a task from a stale leader.", acts=len(events))
 
 
 class ManualMeansManual:
-    """With a manual switch, no node is promoted without a command, and each command promotes once."""
+    """With manual failover, no node is promoted without a command, and each command promotes once."""
 
     timing = Timing.NODE_ORDER
     needs = (Sent(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if recording.info.options.get("switch") != "manual":
-            return passed("Nodes may take over automatically in this experiment.")
+            return passed("Failover is automatic in this experiment.")
 
         commands = [row for row in recording.faults if isinstance(row.fault, Operator) and row.phase == "applied"]
         promotions: Counter[str] = Counter()
@@ -83,7 +84,7 @@ class ManualMeansManual:
 class OneLeaderServes:
     """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
 
-    harm = Harm("two leaders at work", is_main=False)
+    harm = Harm("concurrent leaders", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("finished"), Succeeded("task"))
 
@@ -100,13 +101,13 @@ class OneLeaderServes:
                 )
                 finding = violated(why, *highest.evidence(), *task.evidence())
                 return at_least_one(finding, "task of a stale leader", "completed").about("task", task.finish.task)
-        return passed("No old leader completed a new task.", served=len(tasks))
+        return passed("No stale leader completed a new task.", served=len(tasks))
 
 
 class RecoveryPoint:
-    """A new leader knows every task that clients have an answer for."""
+    """A new leader has every task that was acknowledged to a client."""
 
-    harm = Harm("finished task forgotten", counted_as=MISSING_WRITES, is_main=False)
+    harm = Harm("completed task lost", counted_as=MISSING_WRITES, is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("serving"), Sent("task"))
 
@@ -133,7 +134,7 @@ class RecoveryPoint:
             first_unknown_ns = answered_ns[leader.done]
             may_be_late = time_lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
             return suspected_on_busy_machine(finding, recording) if may_be_late else finding
-        return passed("Every new leader knew all answered tasks.", served=len(leaders))
+        return passed("Every new leader had all acknowledged tasks.", served=len(leaders))
 
 
 class _ServedTask(NamedTuple):
@@ -149,7 +150,7 @@ class _ServedTask(NamedTuple):
         return [
             operation_evidence(self.call.invoked, f"a client sent task {self.call.invoked.value}"),
             event_evidence(self.finish, f"completed it in epoch {self.finish.epoch}"),
-            operation_evidence(self.call.last, "it was answered"),
+            operation_evidence(self.call.last, "it was acknowledged"),
         ]
 
 
@@ -185,15 +186,15 @@ def _pair_with_highest_epoch_before(tasks: list[_ServedTask]) -> Iterator[tuple[
 
 def _report_forgotten_tasks(leader: Serving, newest_answer: Operation, answered_count: int) -> CheckResult:
     """Report a leader that began with fewer completed tasks than clients had answers for."""
-    answer_text = f"task {newest_answer.value['task']} was answered, the newest of {answered_count}"
+    answer_text = f"task {newest_answer.value['task']} was acknowledged, the latest of {answered_count}"
     finding = violated(
-        f"New leader {leader.node} knew {leader.done} completed tasks, but clients had answers for {answered_count}.",
+        f"New leader {leader.node} had {leader.done} completed tasks, but {answered_count} were acknowledged.",
         operation_evidence(newest_answer, answer_text, comma=True),
-        event_evidence(leader, f"began to lead epoch {leader.epoch} with {leader.done} completed tasks"),
+        event_evidence(leader, f"became leader of epoch {leader.epoch} with {leader.done} completed tasks"),
         lost=answered_count - leader.done,
     )
     damage = Damage(
-        answered_count - leader.done, "completed task", "forgotten", is_lower_bound=True, counted_as=MISSING_WRITES
+        answered_count - leader.done, "completed task", "lost", is_lower_bound=True, counted_as=MISSING_WRITES
     )
     row = ComparedValue(f"known to {leader.node}", f"at least {answered_count}", leader.done)
     return replace(finding, tells_loss=True).with_damage(damage).with_comparison("Completed tasks", row)

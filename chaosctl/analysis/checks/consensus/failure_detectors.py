@@ -35,7 +35,7 @@ class StrongCompleteness:
     count, because it takes no step in which it could suspect a node.
     """
 
-    harm = Harm("crash overlooked", is_main=False)
+    harm = Harm("undetected crash", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (CompleteRun(),)
 
@@ -65,7 +65,7 @@ class StrongCompleteness:
 
         why = f"Every node that stayed down for {allowed_ns / NS_PER_S:g} s was suspected by all running nodes."
         if not crashes:
-            why = "No node stayed down for so long that a running monitor had to suspect it."
+            why = "No node stayed down long enough that a running monitor had to suspect it."
         return inconclusive or passed(why, pairs=len(watches), crashes=len(crashes))
 
 
@@ -89,7 +89,7 @@ class EventualAccuracy:
             suspected_throughout = intersect_spans(watch.suspecting, [window]) == [window]
             if ran_throughout and suspected_throughout:
                 return _report_lasting_suspicion(watch, end_ns)
-        return passed("At the end, no running node was under lasting suspicion.", pairs=len(watches))
+        return passed("At the end, no running node was permanently suspected.", pairs=len(watches))
 
 
 class _Crash(NamedTuple):
@@ -123,10 +123,10 @@ def _report_undetected_crash(crash: _Crash) -> CheckResult:
     watch = crash.watch
     due_ns, _ = crash.required[0]
     when = f"from {due_ns / NS_PER_S:.3f} s to {crash.until_ns / NS_PER_S:.3f} s"
-    why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
+    why = f"{watch.monitor} did not continuously suspect {watch.watched}, which was down, {when}."
     text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
     finding = violated(why, timed_evidence(text, crash.down_ns))
-    return at_least_one(finding, "crashed node", "overlooked")
+    return at_least_one(finding, "crashed node", "not detected")
 
 
 def _report_lasting_suspicion(watch: Watch, end_ns: int) -> CheckResult:
@@ -135,6 +135,6 @@ def _report_lasting_suspicion(watch: Watch, end_ns: int) -> CheckResult:
     watched = watch.watched
     since_ns = next(start for start, end in watch.suspecting if start < end_ns <= end)
     why = f"At the end, {monitor} still suspects {watched}, although {watched} is running."
-    evidence = timed_evidence(f"{monitor} began to suspect {watched}", since_ns, ", and never trusted it again")
+    evidence = timed_evidence(f"{monitor} began to suspect {watched}", since_ns, ", and never cleared the suspicion")
     finding = overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))
     return at_least_one(finding, "running node", "still suspected")

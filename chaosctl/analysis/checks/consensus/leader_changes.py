@@ -49,21 +49,21 @@ class AwaitedFailover:
     """The need of `LeaderReplaced`: a fault with `until = "takeover"` must have hit a leader."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
-        why = 'No fault with until = "takeover" hit a leader.'
+        why = 'No fault with until = "takeover" affected a leader.'
         return None if _counted_failures(recording) else not_applicable(recording, why)
 
 
 class LeaderReplaced:
-    """Another node takes over within `recovery_timeout` after each fault with `until = "takeover"`.
+    """Failover completes within `recovery_timeout` after each fault with `until = "takeover"`.
 
-    The result is unknown if the design may explain that none did: the old leader still holds its claim, as with a lock
-    that never expires, or the other nodes are no majority.
+    The result is unknown if the design may explain the missing failover: the stale leader still holds its claim, as
+    with a lock that never expires, or the other nodes have no quorum.
 
-    The faults of the default plan follow each other quickly, so a standby may still be catching up. If no node
-    takes over, the plan repeats the fault after a rest of `recovery_timeout`. Only that repetition counts.
+    The faults of the default plan follow each other quickly, so a standby may still be catching up. If there is no
+    failover, the plan waits for `recovery_timeout` and injects the fault again. Only that second attempt counts.
     """
 
-    harm = Harm("leader left without a successor", is_outage=True)
+    harm = Harm("missed failover", is_outage=True)
     timing = Timing.TRUE_TIMES
     needs = (AwaitedFailover(),)
 
@@ -75,7 +75,7 @@ class LeaderReplaced:
         violation.
         """
         failures = _counted_failures(recording)
-        result = passed("Another node took over from each leader that failed.", failovers=len(failures))
+        result = passed("Every failed leader was replaced.", failovers=len(failures))
         # An interrupted run cannot pass, but a violation that happened before the interrupt still counts.
         result = CompleteRun().unmet_in(recording) or result
         timeout_ns = recording.info.timing.recovery_timeout_ns
@@ -85,7 +85,7 @@ class LeaderReplaced:
             if successor or not had_its_time:
                 continue
             waited_s = (fault.end_ns - fault.start_ns) / NS_PER_S
-            why = f"No node took over from {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
+            why = f"No new leader replaced {old_term.node} in the {waited_s:.1f} s of {fault.row.name}."
             advice = longer_recovery_advice(timeout_ns)
             voters = _voters_for(recording, old_term.node)
             other_voters = voters - {old_term.node}
@@ -93,32 +93,33 @@ class LeaderReplaced:
             has_majority = Quorum.more_than_half_of(voters).is_met_by(other_voters - damaged)
             if damaged and not has_majority:
                 names = ", ".join(sorted(damaged))
-                reason = f"{why} Without {names}, where a file is damaged, the others are no majority."
-                result = untested(reason).with_advice("Move this fault before the damage, or add nodes.")
+                reason = f"{why} Without {names} (corrupted file), the others have no quorum."
+                result = untested(reason).with_advice("Move this fault before the corruption, or add nodes.")
                 continue
             has_ceased_to_lead = old_term.end_ns < fault.end_ns
             if has_ceased_to_lead and has_majority:
                 finding = violated(
-                    f"{why} {advice}", timed_evidence(f"{old_term.node} ceased to lead", old_term.end_ns)
+                    f"{why} {advice}", timed_evidence(f"{old_term.node} lost leadership", old_term.end_ns)
                 )
                 return _unless_machine_was_busy(finding, recording, fault.start_ns, fault.end_ns)
             result = untested(why).with_advice(
-                f'{advice} If that is the design, write promise = "no-failover" in [expect]. '
+                f'{advice} If that is by design, set promise = "no-failover" in [expect]. '
                 "If it is a bug, a threshold on failover-time makes it fail."
             )
         return result
 
 
 class LeaderStepsDown:
-    """No two nodes still claim to lead when `recovery_timeout` has passed since the fault that separated them.
+    """No two nodes still claim to be leader `recovery_timeout` after the fault that separated them.
 
-    Any fault counts, also a cut of one link. With `until = "one-leader"`, it lasts while two nodes lead. If another
-    one ends earlier, when both have led for over 5 s, the result is unknown: only its end may have stopped them.
+    Any fault counts, even a single failed link. With `until = "one-leader"`, the fault lasts as long as there are two
+    leaders. If any other fault heals before the timeout, after an overlap of more than 5 s, the result is unknown,
+    because the stale leader might not have stepped down otherwise.
 
     `promise = "stale-leader"` removes this check. To forbid shorter overlaps, set a threshold on `dual-leader-time`.
     """
 
-    harm = Harm("lasting split brain", is_main=False)
+    harm = Harm("persistent split brain", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 
@@ -157,8 +158,8 @@ def _find_lasting_overlap(
         if has_outlasted and overlap.end_ns - overlap.start_ns >= timeout_ns / 2:
             claims = [term for term in terms_of(recording) if term.start_ns <= overlap.start_ns < term.end_ns]
             evidence = [timed_evidence(f"{term.node} became leader", term.start_ns) for term in claims]
-            why = f"{_describe(overlap)}, until recovery_timeout was over."
-            damage = Damage(len(overlap.nodes), "leader", "in a lasting split brain", times_ns=(overlap.start_ns,))
+            why = f"{_describe(overlap)}, until recovery_timeout expired."
+            damage = Damage(len(overlap.nodes), "leader", "in a persistent split brain", times_ns=(overlap.start_ns,))
             finding = violated(why, *evidence).with_damage(damage)
             return _unless_machine_was_busy(finding, recording, since_ns, overlap.end_ns)
     return None
@@ -174,7 +175,7 @@ def _find_unsettled_election(recording: Recording, overlaps: Sequence[Overlap]) 
         during = [each for each in overlaps if each.start_ns < fault.end_ns and fault.start_ns < each.end_ns]
         is_unsettled = len(during) > 1 or any(each.end_ns > fault.end_ns for each in during)
         if is_unsettled and fault.end_ns - fault.start_ns >= timeout_ns:
-            why = f"{_describe(during[-1])}, and the election had not settled at the end of {fault.row.name}."
+            why = f"{_describe(during[-1])}, and the election had not converged at the end of {fault.row.name}."
             return untested(why).with_advice(longer_recovery_advice(timeout_ns))
     return None
 
@@ -190,8 +191,8 @@ def _find_overlap_cut_short(
             # The fault must cover the time until the second leader appeared, and then a whole timeout and one poll.
             needed_s = math.ceil((overlap.start_ns - cause.start_ns + timeout_ns + POLLING_MARGIN_NS) / NS_PER_S)
             return untested(
-                f"{_describe(overlap)}, and both still led when {cause.row.name} ended. To see whether one steps "
-                f"down by itself, let that fault last {needed_s} s or more, and raise `duration` to make room."
+                f"{_describe(overlap)}, and neither had stepped down when {cause.row.name} ended. To see whether "
+                f"one does by itself, let that fault last {needed_s} s or more, and raise `duration` to make room."
             )
     return None
 
@@ -204,7 +205,7 @@ def _causes_of(overlap: Overlap, faults: Sequence[FaultPeriod]) -> list[FaultPer
 def _describe(overlap: Overlap) -> str:
     old_leader, *successors = overlap.nodes
     seconds = (overlap.end_ns - overlap.start_ns) / NS_PER_S
-    return f"{old_leader} went on claiming to lead beside {' and '.join(successors)} for {seconds:.1f} s"
+    return f"{old_leader} still claimed to be leader alongside {' and '.join(successors)} for {seconds:.1f} s"
 
 
 def _unless_machine_was_busy(finding: CheckResult, recording: Recording, start_ns: int, end_ns: int) -> CheckResult:

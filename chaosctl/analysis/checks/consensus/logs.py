@@ -65,7 +65,7 @@ class LogAgreement:
 
 
 class LogMatching:
-    """If two logs have an entry with the same index and term, all earlier entries are equal."""
+    """If two logs have an entry with the same index and term, all preceding entries are identical."""
 
     timing = Timing.NO_ORDER
     needs = (Reported("appended"),)
@@ -82,7 +82,9 @@ class LogMatching:
                 why = f"Two logs have entry {event.index} of term {event.term}, but their earlier entries differ."
                 finding = violated(why, _appended_evidence(first), _appended_evidence(event))
                 return at_least_one(finding, "log", "diverged").about("log entry", event.index)
-        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=event_count)
+        return passed(
+            "Logs with a common entry had identical preceding entries.", entries=len(entries), appended=event_count
+        )
 
 
 class LeaderCompleteness:
@@ -91,7 +93,7 @@ class LeaderCompleteness:
     If entry 7 was committed in term 2, the leader of term 3 must have it. The check fails in these cases:
 
     - The log that a new leader reports (event `leads_with`) lacks a committed entry.
-    - A leader commits an entry before a majority has saved both that entry and one of the leader's own term.
+    - A leader commits an entry before a majority has persisted both that entry and one of the leader's own term.
     - In an election without a log, a member wins although the option `behind` says that it lacks a committed entry.
 
     After the event `members_changed`, a majority means a majority of the new members.
@@ -135,7 +137,7 @@ def _find_leader_without_entry(recording: Recording) -> CheckResult | None:
                 continue
             if commit := next((commit for commit in commits if leader.term_at(commit.index) != term), None):
                 finding = violated(
-                    f"{leader.node} leads term {leader.term} without entry {commit.index} of term {term}, "
+                    f"{leader.node} became leader of term {leader.term} without entry {commit.index} of term {term}, "
                     "which was committed.",
                     event_evidence(commit, f"knew that entry {commit.index} was committed"),
                     event_evidence(leader, f"became leader with a log of {leader.last} entries, without this one"),
@@ -191,7 +193,7 @@ def _find_premature_commit(recording: Recording, quorum: int) -> CheckResult | N
                 if lack := membership.shortfall(event.node, savers):
                     shortfall = (
                         f"only {len(lack.backers)} of {lack.quorum} required nodes "
-                        "had saved an entry of that term there or later"
+                        "had persisted an entry of that term there or later"
                     )
                     finding = violated(
                         f"{event.node} committed entry {event.index} too early: a later leader may lack it.",

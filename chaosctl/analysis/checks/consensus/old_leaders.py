@@ -41,12 +41,12 @@ from chaosctl.support.units import NS_PER_S
 
 
 class OneEffectiveLeader:
-    """An old leader has no effect: no work happens in a term after work in a higher one.
+    """A stale leader has no effect: no work happens in a term after work in a higher one.
 
-    If clients only ask who leads, the term in the answers never decreases, and each term has one leader.
+    If clients only query who the leader is, the term in the responses never decreases, and each term has one leader.
     """
 
-    harm = Harm("two leaders at work", is_main=False)
+    harm = Harm("concurrent leaders", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("who-leads", "work"),)
 
@@ -59,10 +59,10 @@ class OneEffectiveLeader:
 class LeasesDisjoint:
     """No two nodes hold the lease at the same time.
 
-    The event of a new holder contains the maximum duration of the lease (`at_most`, in true seconds).
+    The event of a new holder contains the maximum duration of the lease (`at_most`, in seconds of real time).
     """
 
-    harm = Harm("two leaders at work", is_main=False)
+    harm = Harm("concurrent leaders", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 
@@ -136,7 +136,8 @@ class _WhoLeadsAnswer(NamedTuple):
     row: Operation
 
     def evidence(self) -> Evidence:
-        text = f"{self.row.node or 'a node'} told {client_name(self.row)} that {self.leader} leads term {self.term}"
+        node = self.row.node or "a node"
+        text = f"{node} told {client_name(self.row)} that {self.leader} is the leader of term {self.term}"
         return operation_evidence(self.row, text, comma=True)
 
 
@@ -161,7 +162,7 @@ def _judge_answers(recording: Recording) -> CheckResult:
             first = by_term.setdefault(answer.term, answer)
             earlier = newest_at_invocation.pop(row.process)
             if first.leader != answer.leader:
-                why = f"Clients received two leaders for term {answer.term}."
+                why = f"Clients observed two leaders for term {answer.term}."
                 finding = finding or violated(why, first.evidence(), answer.evidence()).about("term", answer.term)
                 rival_ns.append(row.time)
             elif earlier and answer.term < earlier.term:
@@ -174,13 +175,13 @@ def _judge_answers(recording: Recording) -> CheckResult:
             Damage.of_cases(rival_ns, "response", "with a second leader of one term"),
             Damage.of_cases(stale_ns, "response", "with a stale leader"),
         )
-    return passed("No client received an old leader.", terms=len(by_term))
+    return passed("No client was directed to a stale leader.", terms=len(by_term))
 
 
 def _report_old_leader(earlier: _WhoLeadsAnswer, later: _WhoLeadsAnswer) -> CheckResult:
     why = (
-        f"{later.row.node} named the old leader {later.leader} (term {later.term}) after"
-        f" {earlier.row.node} had named {earlier.leader} (term {earlier.term})."
+        f"{later.row.node} reported the stale leader {later.leader} (term {later.term}) after"
+        f" {earlier.row.node} had reported {earlier.leader} (term {earlier.term})."
     )
     return violated(why, earlier.evidence(), later.evidence())
 

@@ -76,7 +76,7 @@ class PromiseKept:
 
 
 class OneValueABallot:
-    """A ballot belongs to one proposer and one value, also after a restart."""
+    """A ballot belongs to one proposer and one value, even across restarts."""
 
     timing = Timing.NO_ORDER
     needs = (Reported("proposed"),)
@@ -97,10 +97,10 @@ class OneValueABallot:
 
 
 class Adoption:
-    """A proposal repeats the value of the highest ballot that its quorum reported, if there is one.
+    """A proposal adopts the value of the highest ballot that its quorum reported, if there is one.
 
     This is how Paxos preserves a value that may already be chosen. If the acceptors report A from ballot 3 and B from
-    ballot 5, the proposer must propose B, whatever its client asked for.
+    ballot 5, the proposer must propose B, whatever its client requested.
     """
 
     timing = Timing.NODE_ORDER
@@ -123,7 +123,7 @@ class Agreement:
     """Each slot has one value: the one that a quorum accepted, learners learned and clients received.
 
     A slot is one decision, such as one position in a replicated log. The check fails if n1 learns A for slot 7 and n2
-    learns B. It also fails if one learner changes its mind.
+    learns B. It also fails if one learner learns two different values.
     """
 
     harm = Harm("two values chosen", is_main=False)

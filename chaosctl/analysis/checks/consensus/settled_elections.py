@@ -39,7 +39,7 @@ from chaosctl.node.messages import RUNNER
 
 
 class LeaderInTheEnd:
-    """After the grace period, exactly one node leads."""
+    """After the grace period, there is exactly one leader."""
 
     rank = Rank.PROGRESS
     timing = Timing.END_OF_RUN
@@ -61,14 +61,14 @@ class LeaderInTheEnd:
         for leaders in leader_sets_between(recording, info.end_ns - final_window_ns(recording), info.end_ns):
             leader_sets.append({node: claim for node, claim in leaders.items() if node not in silent})
         if any(len(leaders) == 1 for leaders in leader_sets):
-            return passed("At the end, one node led.")
+            return passed("At the end, there was exactly one leader.")
 
         rivals = max(leader_sets, key=len)
         if rivals:
-            why = f"At the end, {' and '.join(sorted(rivals))} lead at the same time."
+            why = f"At the end, {' and '.join(sorted(rivals))} each claim to be leader."
             evidence = [event_evidence(claim, "became leader and did not step down") for claim in rivals.values()]
         else:
-            why = "At the end, no node leads."
+            why = "At the end, there is no leader."
             evidence = []
             if claims := node_events(recording, info.leader_event):
                 evidence = [event_evidence(LeaderClaim.from_row(claims[-1]), "was the last node that became leader")]
@@ -83,9 +83,9 @@ def _single_leader_until_ns(recording: Recording) -> int:
 
 
 class LeaderAgreed:
-    """After the grace period, all running members name the same leader, and that leader is running.
+    """After the grace period, all running members agree on the leader, and that leader is running.
 
-    A service gets this check if its followers name the leader in their answer to the `leader` request.
+    A service gets this check if its followers name the leader in their response to the `leader` request.
     """
 
     rank = Rank.PROGRESS
@@ -102,13 +102,13 @@ class LeaderAgreed:
         disagreed_since_ns = 0
         for agreement in _agreements(recording, members, views, window_start_ns):
             if agreement.end_ns >= window_start_ns:
-                why = f"At the end, all running members named {agreement.leader} as leader."
+                why = f"At the end, all running members recognized {agreement.leader} as leader."
                 return passed(why, members=len(agreement.running))
             disagreed_since_ns = agreement.end_ns
 
         final_view = views[-1]
         names = ", ".join(f"{node}: {final_view.leader_of(node) or 'none'}" for node in sorted(members))
-        why = f"At the end, the members do not name the same leader ({names})."
+        why = f"At the end, the members disagree on the leader ({names})."
         return overdue(why, *_view_evidence(recording, final_view), since_ns=disagreed_since_ns, waits_for=info.nodes)
 
 
@@ -145,10 +145,10 @@ def _agreements(
 def _view_evidence(recording: Recording, view: LeaderChange) -> Iterator[Evidence]:
     """Cite whom each node names as leader in the final view."""
     for node, claim in view.claims.items():
-        yield event_evidence(claim, f"named {view.leader_of(node)} as leader")
+        yield event_evidence(claim, f"recognized {view.leader_of(node)} as leader")
     answers = _last_poll_answers(recording)
     for node in sorted(answers.keys() - view.claims.keys() - nodes_down_at(recording, recording.info.end_ns)):
-        yield event_evidence(answers[node], "named no leader")
+        yield event_evidence(answers[node], "reported no leader")
 
 
 def _last_poll_answers(recording: Recording) -> dict[str, LeaderAnswer]:

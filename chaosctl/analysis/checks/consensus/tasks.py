@@ -37,7 +37,7 @@ _Proof = Operation | TaskAccepted
 
 
 class NoTaskLost:
-    """At the end, every answered or accepted task is done."""
+    """At the end, every acknowledged or accepted task is completed."""
 
     harm = Harm("task lost", counted_as=MISSING_WRITES)
     rank = Rank.DATA
@@ -47,7 +47,7 @@ class NoTaskLost:
     def judge(self, recording: Recording) -> CheckResult:
         audits = successful_calls(recording, "audit", final=True)
         if not audits:
-            return too_few_final_reads(recording, "No final audit was answered.")
+            return too_few_final_reads(recording, "No final audit succeeded.")
 
         tasks: dict[TaskId, _Proof] = {}
         for event in events_of(recording, TaskAccepted):
@@ -57,11 +57,11 @@ class NoTaskLost:
         for audit in audits:
             if missing := {task: proof for task, proof in tasks.items() if task not in audit.result}:
                 return _report_lost_tasks(recording, audit, missing)
-        return passed("At the end, every accepted task was done.", tasks=len(tasks))
+        return passed("At the end, every accepted task was completed.", tasks=len(tasks))
 
 
 class OneEffectATask:
-    """One run of each task counts, and all nodes and clients name the same one.
+    """Only one run of each task takes effect, and all nodes and clients agree on which.
 
     A task may run twice, for example after a failover. The check fails if a client gets the result of the first run,
     while a node records the result of the second.
@@ -86,7 +86,7 @@ class OneEffectATask:
             damage = Damage.of_cases(times_ns, "task", "applied more than once", out_of=len(by_task))
             return violated(why, by_task[task].evidence, second.evidence).about("task", task).with_damage(damage)
         if not by_task:
-            return too_few_operations(recording, "No task was done.")
+            return too_few_operations(recording, "No task was completed.")
         return passed("No task took effect twice.", tasks=len(by_task), started=len(events_of(recording, TaskStarted)))
 
 
@@ -97,13 +97,13 @@ def _report_lost_tasks(recording: Recording, audit: Call, missing: dict[TaskId, 
     task = next((task for task in missing if isinstance(missing[task], Operation)), next(iter(missing)))
     proof = missing[task]
     if isinstance(proof, Operation):
-        why = f"Task {task} was answered, but the final audit does not list it."
-        finding = violated(why, operation_evidence(proof, f"task {task} was answered"), listing, lost=len(missing))
+        why = f"Task {task} was acknowledged, but the final audit does not list it."
+        finding = violated(why, operation_evidence(proof, f"task {task} was acknowledged"), listing, lost=len(missing))
         answered_ns = (each.time for each in missing.values() if isinstance(each, Operation))
         return replace(finding, tells_loss=True).about("task", task).with_damage(missing_at_end(answered_ns, "task"))
     why = f"Task {task} was accepted, but the final audit does not list it."
     finding = violated(why, event_evidence(proof, f"accepted task {task}"), listing, unfinished=len(missing))
-    damage = Damage.of_cases((each.time for each in missing.values()), "accepted task", "never done")
+    damage = Damage.of_cases((each.time for each in missing.values()), "accepted task", "never completed")
     finding = finding.about("task", task).with_damage(damage)
 
     # No client has an answer, so the task may only wait in a queue. Workers drain that even when no client waits.

@@ -61,9 +61,9 @@ class AcknowledgedKept:
 
 
 class AcknowledgedCopied:
-    """Clients get an acknowledgement only after enough nodes have saved the deposit or withdrawal.
+    """Clients get an acknowledgement only after enough nodes have persisted the deposit or withdrawal.
 
-    Otherwise a crash of one node could lose it. The nodes report what they have saved, so no crash is needed.
+    Otherwise a crash of one node could lose it. The nodes report what they have persisted, so no crash is needed.
     """
 
     timing = Timing.NODE_ORDER
@@ -84,15 +84,15 @@ class AcknowledgedCopied:
                 saved_counts[save.ballot][save.node] = save.count
             if all(replicas < required for replicas in _replicas_by_ballot(saved_counts, _place(call))):
                 nodes = count_text(max(_replicas_by_ballot(saved_counts, _place(call)), default=0), "node")
-                why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had saved it."
+                why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had persisted it."
                 return violated(why, _acknowledgement_evidence(call))
-        return passed("Enough nodes had saved every acknowledged entry.", acknowledged=len(acknowledged))
+        return passed("Enough nodes had persisted every acknowledged entry.", acknowledged=len(acknowledged))
 
 
 class StatementOrder:
-    """Every answer fits the order of the final statement: the account was linearizable."""
+    """Every response matches the order of the final statement: the account was linearizable."""
 
-    harm = Harm("wrong answer", counted_as=MISSED_WRITES, is_main=False)
+    harm = Harm("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
 
@@ -115,7 +115,7 @@ class StatementOrder:
             return finding.with_damage(*violations[0].damage)
         if not _answers(recording):
             return too_few_operations(recording, "No client received a balance.")
-        return passed("The final statement matches every answer.", entries=len(longest.entries))
+        return passed("The final statement matches every response.", entries=len(longest.entries))
 
 
 class NeverOverdrawn:
@@ -297,7 +297,7 @@ def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) 
         return
     why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {contradiction}."
     finding = violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
-    yield at_least_one(finding, "response", "at odds with the final statement", MISSING_WRITES)
+    yield at_least_one(finding, "response", "inconsistent with the final statement", MISSING_WRITES)
 
 
 def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
@@ -313,7 +313,7 @@ def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[Che
     earlier = next(preceding, None)
     if earlier and entries_seen < _place(earlier):
         finding = violated(
-            f"An answer is older than an earlier answer: {_answer_text(call)}.",
+            f"A response reflects an older state than an earlier one: {_answer_text(call)}.",
             operation_evidence(earlier.last, _answer_text(earlier)),
             operation_evidence(call.last, _answer_text(call)),
         )
@@ -325,7 +325,7 @@ def _find_refused_but_listed(recording: Recording, statement: _Statement) -> Ite
     listed = {entry.number for entry in statement.entries}
     for call in calls_of(recording):
         if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "fail" and _entry_of(call).number in listed:
-            refusal = f"{call.last.node} refused {_entry_text(call)}"
+            refusal = f"{call.last.node} rejected {_entry_text(call)}"
             why = f"{refusal}, but the final statement lists it."
             finding = violated(why, operation_evidence(call.last, refusal), statement.evidence())
             yield at_least_one(finding, "rejected write", "applied")

@@ -25,7 +25,7 @@ from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 
 
 class DiscardedForGood:
-    """What a replica has replaced or discarded does not come back.
+    """A version that a replica has overwritten or discarded never reappears.
 
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).
     """
@@ -35,7 +35,7 @@ class DiscardedForGood:
 
     def judge(self, recording: Recording) -> CheckResult:
         violation = _find_revived_version(recording) or _find_revived_write(recording)
-        return violation or passed("Nothing that a replica replaced or discarded came back.")
+        return violation or passed("No overwritten or discarded version reappeared.")
 
 
 class _StoredKey(NamedTuple):
@@ -57,9 +57,9 @@ def _find_revived_version(recording: Recording) -> CheckResult | None:
         stored_key = _StoredKey(event.node, incarnation_of(event), str(event.key))
         version = json_key(event.version)
         if version in replaced[stored_key]:
-            why = f"{event.node} returned to a version of key {event.key} that it had replaced."
+            why = f"{event.node} reverted to a version of key {event.key} that it had overwritten."
             finding = violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
-            return at_least_one(finding, "replaced version", "stored again")
+            return at_least_one(finding, "overwritten version", "stored again")
         if stored_key in current and current[stored_key] != version:
             replaced[stored_key].add(current[stored_key])
         current[stored_key] = version

@@ -32,7 +32,7 @@ HANDOFF_MARGIN = 1.5
 
 
 class HintsDelivered:
-    """After the grace period, every write that a node kept for a silent replica has reached it."""
+    """After the grace period, every hinted write for an unreachable replica has been handed off to it."""
 
     timing = Timing.END_OF_RUN
     needs = (MessageLog(), CompleteRun())
@@ -53,15 +53,15 @@ class HintsDelivered:
             last_delivery_ns = delivered_ns.get((node, home, key))
             if last_delivery_ns is None or last_delivery_ns < hint.time:
                 finding = overdue(
-                    f"{node} confirmed that it keeps a write of key {key} for {home}, but never delivered it.",
+                    f"{node} acknowledged a hinted write of key {key} for {home}, but never delivered it.",
                     timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
                     since_ns=hint.time,
                     waits_for=(node, home),
                     needs_ns=_handoff_ns(recording),
                 )
                 return at_least_one(finding, "hinted write", f"never handed off to {home}", MISSED_WRITES)
-        why = f"Nodes delivered every write that they had kept for another node by {settled_ns / NS_PER_S:.3f} s."
-        return passed(why if hints else "No node had a write of another node to deliver.", hints=len(hints))
+        why = f"Nodes handed off every hinted write that they had stored by {settled_ns / NS_PER_S:.3f} s."
+        return passed(why if hints else "No node had a hinted write to hand off.", hints=len(hints))
 
 
 def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:

@@ -35,14 +35,14 @@ class _MinorityHasClients:
         calls = sorted(calls_of(recording), key=_sent_ns)
         if any(side.received(calls) for side in sides):  # A script or a failover may reach any node.
             return None
-        return not_applicable(recording, "No side without a majority has clients.")
+        return not_applicable(recording, "No minority side has clients.")
 
 
 class MinoritySilent:
-    """A side of a partition without a majority completes no operation that starts there.
+    """The minority side of a partition completes no operation that starts there.
 
-    Only nodes that vote count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of
-    that node. A leader may use a lease that it got before the partition. If no such side has clients, the check is
+    Only voting members count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of
+    that node. A leader may use a lease that it acquired before the partition. If no such side has clients, the check is
     reported as not applicable.
     """
 
@@ -67,9 +67,9 @@ class MinoritySilent:
         needs_request = bool(sides) or recording.info.subject_kind != "pattern"
         if needs_request and not request_count:
             advice = _advice_for_request(recording, sides)
-            return untested("Clients sent no operation to a side without a majority.").with_advice(advice)
+            return untested("Clients sent no operation to a minority side.").with_advice(advice)
         when = f"over {recording.info.membership.lingers:g} s into" if recording.info.membership.lingers else "during"
-        why = f"No side without a majority completed an operation that began {when} a partition."
+        why = f"No minority side completed an operation that began {when} a partition."
         return passed(why, sides=len(sides), asked=request_count)
 
 
@@ -120,13 +120,13 @@ def _advice_for_request(recording: Recording, sides: list[_Minority]) -> str:
     # The lease must expire first. After that, clients get one second to send requests.
     long_enough = f"for at least {1 + recording.info.membership.lingers:g} s"
     if not sides:
-        return f"Cut off a minority {long_enough}."
+        return f"Isolate a minority {long_enough}."
     side = max(sides, key=lambda each: (each.has_clients, each.end_ns - each.start_ns))
     nodes = ", ".join(sorted(side.nodes))
     if recording.info.load.is_scripted:
         return f"Add an operation for {nodes} to workload.script, shortly before the partition ends."
     if side.end_ns - side.start_ns < NS_PER_S:
-        return f"Cut off {nodes} {long_enough}."
+        return f"Isolate {nodes} {long_enough}."
     return f"Keep {nodes} running during the partition, and raise {load_key(recording)}."
 
 

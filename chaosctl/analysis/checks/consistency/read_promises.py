@@ -41,13 +41,13 @@ _Writes = defaultdict[Hashable, dict[bytes, list[Call]]]
 
 
 class CacheReads:
-    """A read may find nothing at any time. All other answers are linearizable.
+    """A read may be a cache miss at any time. All other responses are linearizable.
 
-    A cache may evict a value, but must not serve an outdated one. After acknowledged writes of 1 and then 2, a read may
+    A cache may evict a value, but must not serve a stale one. After acknowledged writes of 1 and then 2, a read may
     return 2 or nothing, but not 1.
     """
 
-    harm = Harm("wrong answer", is_main=False)
+    harm = Harm("incorrect response", is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
@@ -65,7 +65,7 @@ class CacheReads:
 
 
 class EventualReads:
-    """Reads return only written values. At the end all nodes agree, and no key is lost or has gone back.
+    """Reads return only written values. At the end all nodes converge, and no key is lost or rolled back.
 
     This is eventual consistency: after writes of 1 and then 2, a read during the run may still return 1, but never 3.
 
@@ -73,7 +73,7 @@ class EventualReads:
     - With `promise = "cache"`, the only rule is that reads return written values.
     """
 
-    harm = Harm("wrong answer", counted_as=MISSING_WRITES, is_main=False)
+    harm = Harm("incorrect response", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
@@ -90,14 +90,14 @@ class EventualReads:
         if "cache" not in recording.info.contract.promises:
             finals = successful_calls(recording, "read", final=True)
             if not finals:
-                return too_few_final_reads(recording, "No final read was answered.")
+                return too_few_final_reads(recording, "No final read succeeded.")
             if worst := most_severe(_final_read_violations(recording, finals)):
                 # The nodes may still have been exchanging writes, so this fails only if they had enough time.
                 return overdue_in_final_read(recording, finals[0], recording.info.end_ns, worst)
 
         if not hits:
             return too_few_operations(recording, "No read found a value.")
-        return passed("Every value that a read returned is one that the promise allows.", reads=len(hits))
+        return passed("Every read returned a value that the promise allows.", reads=len(hits))
 
 
 def _is_miss(read: Call) -> bool:
@@ -131,7 +131,7 @@ def _final_read_violations(recording: Recording, finals: list[Call]) -> Iterator
             finding = _report_wrong_read(
                 read, f"{first_read.last.node} returned {value_text(first_read.result[1])} at the end"
             )
-            yield at_least_one(finding, "key", "still different between replicas")
+            yield at_least_one(finding, "key", "still divergent across replicas")
     for stale_read, write in eventually_lost(recording, *split_key_value(recording)):
         newer_value = write.value.decode() if isinstance(write.value, bytes) else value_text(write.value)
         finding = _report_wrong_read(

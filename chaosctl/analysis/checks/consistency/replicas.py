@@ -47,7 +47,7 @@ from chaosctl.analysis.verdict.result import (
 class Convergence:
     """At the end, all nodes return the same value for each key."""
 
-    harm = Harm("replicas that stay different", is_main=False)
+    harm = Harm("permanent divergence", is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
 
@@ -60,17 +60,17 @@ class Convergence:
             return violation
         diverged = list(_find_diverged_keys(recording, reads_by_key))
         if longest_overdue := most_severe(diverged):
-            damage = Damage(len(diverged), "key", "still different between replicas", out_of=len(reads_by_key))
+            damage = Damage(len(diverged), "key", "still divergent across replicas", out_of=len(reads_by_key))
             return longest_overdue.with_damage(damage)
 
         compared_keys = sum(len({read.invoked.node for read in reads}) > 1 for reads in reads_by_key.values())
         if not compared_keys:
             return too_few_final_reads(recording, "No key has final reads from two nodes.")
-        return passed("At the end, all replicas that answered were equal.", keys=compared_keys)
+        return passed("At the end, all responding replicas had converged.", keys=compared_keys)
 
 
 class NoLostUpdate:
-    """Every acknowledged update is in the final reads, unless a later one replaced it.
+    """Every acknowledged update is in the final reads, unless a later one overwrote it.
 
     What that means depends on the data type:
 
@@ -88,7 +88,7 @@ class NoLostUpdate:
         finals = successful_calls(recording, "read", final=True)
         update_count = sum(len(successful_calls(recording, f)) for f in ("add", "increment", "write"))
         if not finals:
-            return too_few_final_reads(recording, "No final read was answered.")
+            return too_few_final_reads(recording, "No final read succeeded.")
         if not update_count:
             return too_few_operations(recording, "No update was acknowledged.")
         if successful_calls(recording, "write") and not was_emitted(recording, "replaced"):
@@ -110,9 +110,9 @@ class NoLostUpdate:
 
 
 class NoResurrection:
-    """A removed element does not come back."""
+    """A removed element never reappears."""
 
-    harm = Harm("removed element that came back", is_main=False)
+    harm = Harm("resurrected element", is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Succeeded("remove"), CompleteRun())
@@ -231,7 +231,7 @@ def _find_lost_writes(recording: Recording) -> Iterator[_Loss]:
         key, value = write.invoked.value
         if str(key) in final_by_key and (str(key), json_key(value)) not in surviving:
             written = f"{client_name(write.invoked)} wrote {value_text(value)} to key {value_text(key)}"
-            yield _Loss(write, write.last.time, f"{written}, but this write was lost: no later write replaced it")
+            yield _Loss(write, write.last.time, f"{written}, but this write was lost: no later write overwrote it")
 
 
 def _find_wrong_sums(recording: Recording, finals: list[Call]) -> Iterator[_Loss]:

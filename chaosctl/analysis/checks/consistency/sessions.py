@@ -111,9 +111,9 @@ class SessionGuarantee:
             damage = Damage.of_cases((each.read.call.ended_ns for each in stale), "read", self.damage_text)
             return stale[0].violation().with_damage(replace(damage, is_lower_bound=True, counted_as=("stale-reads",)))
         if not read_count:
-            why = "Nothing was compared: no read came after anything that it had to show."
+            why = "Nothing to check: no read followed a write that it had to observe."
             return too_few_operations(recording, why)
-        why = f"{count_text(read_count, 'read')} compared: {self.guarantee_text}."
+        why = f"{count_text(read_count, 'read')} checked: {self.guarantee_text}."
         return passed(why, reads=read_count, ambiguous=history.ambiguous_count)
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
@@ -127,7 +127,7 @@ class SessionGuarantee:
 class ReadYourWrites(SessionGuarantee):
     """A client reads its own acknowledged writes, or newer values."""
 
-    harm = Harm("client that missed its own write", is_main=False)
+    harm = Harm("read-your-writes violation", is_main=False)
     guarantee_text = "every process read its own writes"
     damage_text = "older than the client's own write"
 
@@ -147,7 +147,7 @@ class MonotonicReads(SessionGuarantee):
     If 2 has replaced 1, a client that has read 2 must not read 1 afterwards. Another client still may.
     """
 
-    harm = Harm("read that went back in time", is_main=False)
+    harm = Harm("non-monotonic read", is_main=False)
     guarantee_text = "no process read anything older than before"
     damage_text = "older than the client's earlier read"
 
@@ -181,7 +181,7 @@ class MonotonicReads(SessionGuarantee):
 
 
 class MonotonicWrites(SessionGuarantee):
-    """If you see a write of a client, you also see its earlier writes."""
+    """A client that observes a write also observes the same writer's earlier writes."""
 
     guarantee_text = "every process's writes were seen in its order"
     damage_text = "with one client's writes out of order"
@@ -194,9 +194,9 @@ class MonotonicWrites(SessionGuarantee):
 
 
 class WritesFollowReads(SessionGuarantee):
-    """If you see a write, you also see what its writer had read before.
+    """A client that observes a write also observes what its writer had read before.
 
-    For example, a client reads a question and then writes an answer. Whoever sees the answer must see the question.
+    For example, a client reads a question and then posts a reply. Any client that sees the reply must see the question.
     """
 
     guarantee_text = "every write was seen after what its writer had read"

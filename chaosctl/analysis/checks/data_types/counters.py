@@ -40,7 +40,7 @@ class CounterSums:
     between the lowest and the highest sum of the adds that were sent by then.
     """
 
-    harm = Harm("wrong answer", counted_as=MISSING_WRITES, is_main=False)
+    harm = Harm("incorrect response", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
@@ -58,9 +58,9 @@ class CounterSums:
 
 
 class CounterCurrent:
-    """A read of a growing counter includes every add that was acknowledged or read before."""
+    """A read of a grow-only counter includes every add that was acknowledged or read before."""
 
-    harm = Harm("wrong answer", counted_as=MISSED_WRITES, is_main=False)
+    harm = Harm("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Succeeded("read"))
@@ -69,7 +69,7 @@ class CounterCurrent:
         adds = successful_calls(recording, "add")
         reads = successful_calls(recording, "read")
         if any(call.invoked.value < 0 for call in calls_of(recording, "add")):
-            return not_applicable(recording, "This counter can also shrink.")
+            return not_applicable(recording, "This counter can also decrease.")
         stale_read = _find_stale_read(recording.info.initial or 0, adds, reads)
         return stale_read or passed("Every read included all adds acknowledged before it.", reads=len(reads))
 
@@ -88,7 +88,7 @@ def _find_read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) 
         if isinstance(read.result, bool) or not low <= read.result <= high:
             answer = value_text(read.result)
             why = f"{responder_name(read)} returned {answer}, but the adds sent by then allow only {low} to {high}."
-            finding = violated(why, operation_evidence(read.last, f"{responder_name(read)} answered {answer}"))
+            finding = violated(why, operation_evidence(read.last, f"{responder_name(read)} returned {answer}"))
             row = ComparedValue(f"on {responder_name(read)}", f"{low} to {high}", answer)
             return at_least_one(finding, "read", _deviation_text(read.result, (low, high))).with_comparison(
                 "Counter", row
@@ -124,7 +124,7 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
             alternatives = ", and the indeterminate adds cannot explain the difference" if optional else ""
             node = responder_name(read)
             why = f"{node} returned {read.result}, but the acknowledged adds sum up to {total}{alternatives}."
-            evidence = operation_evidence(read.last, f"{node} answered {read.result}")
+            evidence = operation_evidence(read.last, f"{node} returned {read.result}")
             # The last add may still be on its way to this node, so the result depends on how much time it had.
             added_ns = max(call.last.time for call in adds if call.outcome == "ok")
             finding = violated(why, evidence, **counts)

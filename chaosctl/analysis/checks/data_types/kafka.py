@@ -51,7 +51,7 @@ LogKey = str
 
 
 class Kafka:
-    """Each message keeps one offset. No poll skips a message, and no node loses one or forgets a committed offset.
+    """Each message keeps one offset. No poll skips a message, and no node loses a message or a committed offset.
 
     If a message was sent after another one was acknowledged, its offset must be higher.
     """
@@ -118,7 +118,7 @@ class _LogHistory:
         """
         finals = self._final_by_node(self.polls)
         if not finals:
-            return "Nothing was compared: no final poll was answered."
+            return "Nothing to check: no final poll succeeded."
         asked_nodes = {row.node or UNNAMED_NODE for row in recording.operations if row.final}
         nodes = sorted((asked_nodes or finals.keys()) - damaged_nodes(recording))
         expected = _positions(self.acknowledged_sends)
@@ -143,7 +143,7 @@ class _LogHistory:
                     why = f"Log {key} has {value_text(value)} at offset {offset}, but no client had sent it there."
                     yield at_least_one(_violation(why, poll), "message", "delivered, but never sent")
                 elif send.outcome == "fail":
-                    why = f"Log {key} has {value_text(value)}, but {send.last.node or 'the log'} had refused it."
+                    why = f"Log {key} has {value_text(value)}, but {send.last.node or 'the log'} had rejected it."
                     yield at_least_one(_violation(why, send, poll), "rejected message", "delivered")
 
     def _find_conflicting_offsets(self) -> Iterator[CheckResult]:
@@ -156,11 +156,11 @@ class _LogHistory:
             if json_key(first.value) != json_key(value):
                 both = f"{value_text(first.value)} and {value_text(value)}"
                 finding = _violation(f"Two messages have offset {offset} in log {key}: {both}.", first.call, call)
-                yield at_least_one(finding, "offset", "given to two messages")
+                yield at_least_one(finding, "offset", "assigned to two messages")
 
             first = by_value.setdefault((key, json_key(value)), message)
             if first.offset != offset:
-                why = f"{value_text(value)} is twice in log {key}, at offsets {first.offset} and {offset}."
+                why = f"{value_text(value)} appears twice in log {key}, at offsets {first.offset} and {offset}."
                 yield at_least_one(_violation(why, first.call, call), "message", "duplicated")
 
     def _find_skipped_messages(self) -> Iterator[CheckResult]:
@@ -228,7 +228,7 @@ class _LogHistory:
         for listing in self.listings:
             for key, offset in listing.result.items():
                 if (key, offset) not in committed:
-                    why = f"Offset {offset} of log {key} counts as committed, but no client had committed it."
+                    why = f"Offset {offset} of log {key} is reported as committed, but no client had committed it."
                     yield at_least_one(_violation(why, listing), "offset", "committed by no client")
 
     def _find_forgotten_commits(self) -> Iterator[CheckResult]:
@@ -260,7 +260,7 @@ class _LogHistory:
         listed_offset = listing.result.get(key, NO_OFFSET)
         highest_offset = max(acknowledged)
         if listed_offset < highest_offset and listed_offset not in unanswered:
-            why = f"{node} forgot the committed offset {highest_offset} of log {key}."
+            why = f"{node} lost the committed offset {highest_offset} of log {key}."
             yield at_least_one(_violation(why, acknowledged[highest_offset], listing), "committed offset", "lost")
 
     def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
@@ -315,7 +315,7 @@ def _call_text(call: Call) -> str:
         case "send":
             return f"{node} received {value_text(argument[1])} for log {argument[0]}: offset {answer}"
         case "poll":
-            return f"{node} answered the poll {value_text(argument)} with {answer}"
+            return f"{node} responded to the poll {value_text(argument)} with {answer}"
         case "commit_offsets":
             return f"{node} acknowledged the committed offsets {value_text(argument)}"
         case _:

@@ -43,7 +43,8 @@ NOT_HOLDER_ERRORS = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED
 class MutualExclusion:
     """No two owners hold the lock at the same time, and the service does not forget who holds it.
 
-    An owner holds it from the answer to `acquire` until it sends `release`, or until the `lease` of the workload ends.
+    An owner holds it from the response to `acquire` until it sends `release`, or until the `lease` of the workload
+    expires.
     """
 
     harm = Harm("lock held twice")
@@ -56,16 +57,16 @@ class MutualExclusion:
         lease_ns = _lease_ns(recording)
         grants = _granted_acquires(recording)
         if len(grants) < 2:
-            return too_few_operations(recording, "Nothing was compared: fewer than two acquires succeeded.")
+            return too_few_operations(recording, "Nothing to check: fewer than two acquires succeeded.")
 
         violation = _find_two_holders(grants, releases, lease_ns) or _find_forgotten_holder(grants, releases, lease_ns)
         return violation or passed("No two owners held the lock at the same time.", owners=len(grants))
 
 
 class FreeLockGranted:
-    """A lock that is certainly free is given to the next owner who requests it.
+    """A lock that is known to be free is granted to the next client that requests it.
 
-    Two requests at the same time may both be refused.
+    Two concurrent requests may both be rejected.
     """
 
     timing = Timing.GLOBAL_ORDER
@@ -103,20 +104,20 @@ class FreeLockGranted:
             elif holder and call.last.index in suspect_rows and not is_excused:
                 if not unused_excuses:
                     node = call.last.node
-                    why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
-                    finding = violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
+                    why = f"{node} rejected {_owner(call)}, but no client held the lock after {_owner(holder)}."
+                    finding = violated(why, operation_evidence(call.last, f"{node} returned {call.error}"))
                     return at_least_one(finding, "request", "rejected although the lock was free")
                 unused_excuses -= 1
                 is_excused = True
         refusal_count = sum(call.last.refused for call in acquires)
-        return passed("No request was refused while the lock was certainly free.", refused=refusal_count)
+        return passed("No request was rejected while the lock was known to be free.", refused=refusal_count)
 
 
 class FencingTokens:
-    """Each owner of a lock gets a greater fencing token than all owners before.
+    """Each owner of a lock gets a greater fencing token than all previous owners.
 
-    A fencing token is a number that comes with the lock. Storage that has seen token 8 can refuse a former owner with
-    token 7, which works only if tokens grow.
+    A fencing token is a number that comes with the lock. Storage that has seen token 8 can reject a former owner with
+    token 7, which works only if tokens increase monotonically.
     """
 
     timing = Timing.GLOBAL_ORDER
@@ -126,11 +127,11 @@ class FencingTokens:
         """Compare the tokens of acquires that did not overlap. Concurrent ones need only differ."""
         grants = _granted_acquires(recording)
         if len(grants) < 2:
-            return too_few_operations(recording, "Nothing was compared: fewer than two acquires succeeded.")
+            return too_few_operations(recording, "Nothing to check: fewer than two acquires succeeded.")
         for call in grants:
             if "token" not in call.result:
-                why = "An answer to acquire has no whole number as its token."
-                evidence = operation_evidence(call.last, f"{call.last.node} gave the lock to {_owner(call)}")
+                why = "A response to acquire has no integer token."
+                evidence = operation_evidence(call.last, f"{call.last.node} granted the lock to {_owner(call)}")
                 return untested(why, evidence).with_advice("For a service, set `answer` of acquire.")
         violation = _find_repeated_token(grants) or _find_falling_token(grants)
         return violation or passed("Each owner had a greater token than all owners before.", owners=len(grants))
@@ -147,7 +148,7 @@ def _owner(call: Call) -> str:
 
 
 def _grant_evidence(acquire: Call) -> Evidence:
-    return operation_evidence(acquire.last, f"{acquire.last.node} gave it to {_owner(acquire)}")
+    return operation_evidence(acquire.last, f"{acquire.last.node} granted it to {_owner(acquire)}")
 
 
 # Who holds the lock when.
@@ -201,10 +202,10 @@ def _find_forgotten_holder(grants: list[Call], releases: dict[str, Call], lease_
         release = releases.get(_owner(grant))
         earliest_expiry_ns = grant.invoked.time + lease_ns
         if release and release.outcome == "fail" and release.last.time < earliest_expiry_ns:
-            why = f"{_owner(grant)} held the lock, but {release.last.node} refused its release: {release.error}."
-            refusal = operation_evidence(release.last, f"{release.last.node} refused the release")
+            why = f"{_owner(grant)} held the lock, but {release.last.node} rejected its release: {release.error}."
+            refusal = operation_evidence(release.last, f"{release.last.node} rejected the release")
             finding = violated(why, _grant_evidence(grant), refusal)
-            return at_least_one(finding, "holder of the lock", "forgotten")
+            return at_least_one(finding, "lock holder", "forgotten")
     return None
 
 

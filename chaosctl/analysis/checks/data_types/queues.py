@@ -54,14 +54,14 @@ EMPTY_QUEUE_ERROR = re.compile(r"(queue.?(is.)?)?empty|empty.?queue|exhausted|no
 
 
 class TotalQueue:
-    """Every acknowledged message leaves the queue, and no unknown one does.
+    """Every acknowledged message is dequeued, and no unexpected message is.
 
-    Repeated and reordered messages are counted but do not fail this check. Use `fifo-queue` for queues that promise
-    more. A message is lost if a later dequeue found the queue empty: it returned null, or it failed without an error
-    or with one that says only this, such as `empty`. Initial messages count as acknowledged.
+    Duplicate and reordered messages are counted but do not fail this check. Use `fifo-queue` for queues with stronger
+    guarantees. A message is lost if a later dequeue found the queue empty: it returned null, or it failed without an
+    error or with one that says only this, such as `empty`. Initial messages count as acknowledged.
     """
 
-    harm = Harm("message lost or invented", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("lost or unexpected message", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN  # A message may still come out after a dequeue has found the queue empty.
     needs = (Sent("enqueue"), CompleteRun())
@@ -87,12 +87,12 @@ class TotalQueue:
 
 
 class FifoQueue(TotalQueue):
-    """Every acknowledged message leaves the queue once, and in order.
+    """Every acknowledged message is dequeued exactly once, and in order.
 
-    If the order depends on which of several equal messages a client received, the result may be unknown.
+    If the order depends on which of several identical messages a client received, the result may be unknown.
     """
 
-    harm = Harm("message lost, doubled or out of order", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("message lost, duplicated or reordered", counted_as=("lost-writes",), is_main=False)
 
     def find_violation(self, tally: "QueueTally") -> CheckResult | None:
         if violation := super().find_violation(tally):
@@ -104,13 +104,13 @@ class FifoQueue(TotalQueue):
             damage = Damage.of_cases(times_ns, "message", "delivered out of order")
             return _report_reordered(tally.reorderings[0]).with_damage(damage)
         if tally.may_be_reordered:
-            why = "Messages may be out of order, but equal ones cannot be told apart."
+            why = "Messages may be out of order, but identical ones are indistinguishable."
             return untested(why).with_advice("Enqueue each value only once.")
         return None
 
 
 class SingleDelivery:
-    """No message leaves the queue twice."""
+    """No message is dequeued twice."""
 
     harm = Harm("message delivered twice", is_main=False)
     rank = Rank.DATA
@@ -125,7 +125,7 @@ class SingleDelivery:
         received = sum(queue.received_count for queue in queues)
         if not received:
             return too_few_operations(recording, "No client received a message.")
-        return passed("No message came out of the queue twice.", received=received)
+        return passed("No message was dequeued twice.", received=received)
 
 
 class _Sent(NamedTuple):
@@ -332,17 +332,17 @@ def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally
     """Pass a history without violations only if every acknowledged message was received."""
     missing = sum(len(queue.missing) for queue in queues)
     if not tally.received_count:
-        return too_few_operations(recording, "Nothing was compared: no client received a message.")
+        return too_few_operations(recording, "Nothing to check: no client received a message.")
     if any(queue.missing_from_empty_queue for queue in queues):
         unanswered = sum(queue.unanswered_dequeue_count for queue in queues)
-        why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
+        why = f"Missing messages: {missing}. Indeterminate dequeues ({unanswered}) may have consumed them."
         return too_few_answers(recording, why)
     if missing:
         reason = f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty."
         return untested(reason).with_advice("Dequeue until it is empty.")
-    why = f"All {tally.acknowledged_count} acknowledged messages came out of the queue."
+    why = f"All {tally.acknowledged_count} acknowledged messages were dequeued."
     if tally.duplicates or tally.reorderings:
-        why += f" {len(tally.duplicates)} came more than once, {len(tally.reorderings)} out of order."
+        why += f" {len(tally.duplicates)} duplicated, {len(tally.reorderings)} out of order."
     return passed(why)
 
 
@@ -415,9 +415,9 @@ def _report_lost(tally: QueueTally) -> CheckResult:
 
     The evidence ends with the earliest dequeue that found this queue empty while it should have held a lost message.
     """
-    why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages never came out of the queue."
+    why = f"{tally.lost_count} of {tally.acknowledged_count} acknowledged messages were never dequeued."
     if excused := sum(queue.unanswered_dequeue_count for queue in tally.lossy_queues):
-        why += f" Unanswered dequeues explain at most {excused} of them."
+        why += f" Indeterminate dequeues explain at most {excused} of them."
 
     queue = tally.lossy_queues[0]
     absent = sorted(queue.missing_from_empty_queue)
@@ -453,7 +453,7 @@ def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
     The evidence ends with the first dequeue too many, so that the report blames the fault before that dequeue.
     """
     message, calls, allowed = min(duplicates, key=lambda each: each.first_excess_dequeue.last.index)
-    why = f"{value_text(message)} came out of the queue {len(calls)} times."
+    why = f"{value_text(message)} was dequeued {len(calls)} times."
     up_to_first_excess = calls[: allowed + 1]
     cited = up_to_first_excess[-MAX_EXAMPLES:]
     evidence = (operation_evidence(call.last, f"{caller_name(call)} received it") for call in cited)
@@ -465,7 +465,7 @@ def _report_duplicated(duplicates: list[_Duplicate]) -> CheckResult:
 
 def _report_reordered(reordering: _Reordering) -> CheckResult:
     overtaken, overtaker = reordering
-    why = f"{_message_text(overtaker.sent)} came out of the queue before {_message_text(overtaken.sent)}"
+    why = f"{_message_text(overtaker.sent)} was dequeued before {_message_text(overtaken.sent)}"
     evidence = []
     for delivery in (overtaker, overtaken):
         call = delivery.received.dequeue

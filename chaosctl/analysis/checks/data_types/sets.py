@@ -51,7 +51,7 @@ ElementKey = Hashable
 
 
 class SetFull:
-    """Every acknowledged element is in all final reads, once, and no unknown one is.
+    """Every acknowledged element is in all final reads, exactly once, and no unexpected element is.
 
     If clients add 1, 2 and 3 and all are acknowledged, the final reads [1, 3], [1, 2, 2, 3] and [1, 2, 3, 9] each fail.
 
@@ -59,7 +59,7 @@ class SetFull:
     the last such read. To forbid stale reads, use `linearizable`.
     """
 
-    harm = Harm("wrong answer", counted_as=MISSING_WRITES, is_main=False)
+    harm = Harm("incorrect response", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())
@@ -114,7 +114,7 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
                 finding = _report_invalid_read(read, f"returned {_element_text(element)}, but no client had added it.")
                 return at_least_one(finding, "element", "read, but never added")
             if element in refused:
-                finding = _report_invalid_read(read, f"returned {_element_text(element)}, but this add was refused.")
+                finding = _report_invalid_read(read, f"returned {_element_text(element)}, but this add was rejected.")
                 return at_least_one(finding, "rejected write", "applied")
         examined |= elements
     return None
@@ -122,7 +122,7 @@ def _find_invalid_read(adds: list[Call], reads: list[Call], initial: list[object
 
 def _report_invalid_read(read: Call, complaint: str) -> CheckResult:
     node = responder_name(read)
-    return violated(f"{node} {complaint}", operation_evidence(read.last, f"{node} answered"))
+    return violated(f"{node} {complaint}", operation_evidence(read.last, f"{node} responded"))
 
 
 def _repeats(elements: list[object]) -> Iterator[object]:
@@ -277,7 +277,7 @@ def _missing_text(noun: str, *, known: int, lost: int, undone: int) -> str:
     elif lost:
         subject = count_text(lost, f"acknowledged {noun}")
     else:
-        subject = f"{count_text(undone, noun)} that a read had shown"
+        subject = f"{count_text(undone, noun)} that a read had returned"
     count = lost or undone
     verb = "are" if count > 1 else "is"
     return f"{subject} {verb} missing from final reads."
@@ -308,7 +308,7 @@ def _explain_missing(
     evidence.append(absence)
     if element.is_acknowledged:
         return f"{node} lost {name}.", evidence
-    return f"Dirty read: {name} was read, but never acknowledged, and later undone.", evidence
+    return f"Dirty read: {name} was read, but never acknowledged, and later rolled back.", evidence
 
 
 class _Disappearance(NamedTuple):

@@ -21,9 +21,9 @@ MAX_SHOWN_ANSWERS = 5
 
 
 class Echo:
-    """Each `echo` returns its own text."""
+    """Each `echo` returns the text that was sent."""
 
-    harm = Harm("wrong answer", is_main=False)
+    harm = Harm("incorrect response", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("echo"),)
@@ -32,20 +32,20 @@ class Echo:
         calls = successful_calls(recording, "echo")
         wrong_calls = [call for call in calls if not _is_echoed(call)]
         if wrong_calls:
-            why = f"{len(wrong_calls)} of {len(calls)} answers differ from the request."
+            why = f"{len(wrong_calls)} of {len(calls)} responses differ from the request."
             finding = violated(why, *map(_echo_evidence, wrong_calls[:MAX_SHOWN_ANSWERS]), echoes=len(calls))
             times_ns = (call.ended_ns for call in wrong_calls)
             return finding.with_damage(
                 Damage.of_cases(times_ns, "response", "different from the request", out_of=len(calls))
             )
-        why = f"{count_text(len(calls), 'answer')} compared: each returned what was sent."
+        why = f"{count_text(len(calls), 'response')} checked: each returned what was sent."
         return passed(why, echoes=len(calls))
 
 
 class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
-    harm = Harm("ID given twice")
+    harm = Harm("duplicate ID")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("generate"),)
@@ -58,18 +58,18 @@ class UniqueIds:
         counts = {"ids": len(by_id), "given_twice": len(duplicates)}
 
         if not duplicates and len(by_id) == 1:
-            return too_few_operations(recording, "Nothing was compared: only one ID was generated.", **counts)
+            return too_few_operations(recording, "Nothing to check: only one ID was generated.", **counts)
         if not duplicates:
-            return passed(f"All {len(by_id)} IDs are different.", **counts)
+            return passed(f"All {len(by_id)} IDs are unique.", **counts)
 
         example, *others = duplicates
         times = "twice" if len(example) == 2 else f"{len(example)} times"
         why = f"Clients received the ID {value_text(example[0].result)} {times}."
         if others:
-            why += f" {count_text(len(others), 'other ID')} came more than once."
+            why += f" {count_text(len(others), 'other ID')} appeared more than once."
         finding = violated(why, *map(_id_evidence, example[:2]), **counts)
         times_ns = (calls[1].ended_ns for calls in duplicates)
-        return finding.with_damage(Damage.of_cases(times_ns, "ID", "given more than once", out_of=len(by_id)))
+        return finding.with_damage(Damage.of_cases(times_ns, "ID", "issued more than once", out_of=len(by_id)))
 
 
 def _is_echoed(call: Call) -> bool:
@@ -90,7 +90,7 @@ def _echo_evidence(call: Call) -> Evidence:
     request = value_text(call.invoked.value)
     answer = value_text(call.result)
     return operation_evidence(
-        call.last, f"{call.last.node or 'a node'} received {request} and answered {answer}", comma=True
+        call.last, f"{call.last.node or 'a node'} received {request} and returned {answer}", comma=True
     )
 
 

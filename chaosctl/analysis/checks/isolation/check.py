@@ -52,7 +52,7 @@ MAX_EXPLAINED_ANOMALIES = 5
 MAX_SHOWN_TXNS = 12
 """An example lists at most this many transactions, and as many edges."""
 
-OUTCOME_NOTES = {"ok": "", "info": " (no answer)", "fail": " (failed)"}
+OUTCOME_NOTES = {"ok": "", "info": " (no response)", "fail": " (failed)"}
 """What a report adds after a transaction, by its outcome."""
 
 
@@ -62,12 +62,12 @@ class Isolation:
     For example: checks = ["snapshot-isolation"].
 
     A transaction is a list of ["r", key, value] and ["append", key, element], or of ["r", ...] and ["w", key, value].
-    Each element or value is written to a key only once. An indeterminate transaction counts if another one read a value
-    of it. At every level, transactions read only values that a transaction wrote.
+    Each element or value is written to a key only once. An indeterminate transaction counts as committed if another one
+    read one of its writes. At every level, transactions read only values that a transaction wrote.
 
-    Lists show the order of all writes. Registers show only a part of it, so the check finds less. For snapshot
-    isolation and serializability, it infers more for up to 5,000 transactions: no write can lie between a write and its
-    read.
+    Lists reveal the full version order. Registers reveal only part of it, so the check finds fewer anomalies. For
+    snapshot isolation and serializability, it infers additional dependencies for up to 5,000 transactions: no write can
+    lie between a write and its read.
 
     Snapshot isolation allows write skew (G2-item). It forbids read skew (G-single), lost updates, G-nonadjacent, and
     transactions that miss their own writes (internal).
@@ -80,7 +80,7 @@ class Isolation:
         self.level_name = level_name
         # Only a level that respects real time forbids a read to miss an acknowledged write.
         forbidden = MISSED_WRITES if LEVELS[level_name].order is Order.REALTIME else ()
-        self.harm = Harm("forbidden anomaly of isolation", counted_as=forbidden, is_main=False)
+        self.harm = Harm("forbidden isolation anomaly", counted_as=forbidden, is_main=False)
 
     def judge(self, recording: Recording) -> CheckResult:
         try:
@@ -109,15 +109,17 @@ class Isolation:
             why = "No transaction read a key that it had not written itself."
             return _nothing_compared(recording, why, "Add such reads.")
         if not edge_count:
-            why = "No transaction read a key that another one wrote, so nothing was compared."
+            why = "No transaction read a key that another one wrote, so there is nothing to check."
             return _nothing_compared(recording, why, "Use fewer keys.")
         if inference.has_dropped_edges:  # The edges per key are limited, and a missing edge may hide a cycle.
             return untested("Too many transactions overwrote values of the same key.").with_advice("Use more keys.")
 
-        why = f"{count_text(inference.read_count, 'read')} compared: no anomaly that {self.level_name} forbids."
+        why = f"{count_text(inference.read_count, 'read')} checked: no anomaly that {self.level_name} forbids."
         # To *saturate* the graph is to add the edges that follow only from several reads together (`saturation.py`).
         if inference.is_too_large_to_saturate:
-            why += f" Anomalies that follow from several reads are sought in {MAX_SATURATED_TXNS} transactions at most."
+            why += (
+                f" Anomalies that follow from several reads are checked for {MAX_SATURATED_TXNS} transactions at most."
+            )
         return passed(why, transactions=committed, dependencies=edge_count)
 
 

@@ -40,7 +40,7 @@ class Anomaly:
     """A key of MEANINGS."""
     txns: tuple[TxnNumber, ...]
     explanation: str = ""
-    """What happened, if it is not a cycle: "T1 read key 5 with 2, which the failed T2 had appended"."""
+    """What happened, if it is not a cycle: "T1 read key 5 with 2, which the aborted T2 had appended"."""
     edges: tuple[Edge, ...] = ()
     """The cycle, if it is one."""
     order: Order = Order.NONE

@@ -17,7 +17,7 @@ from enum import IntEnum
 
 MEANINGS = {
     "G0": "write cycle: transactions overwrote each other in both directions",
-    "G1a": "aborted read: a transaction read a value of a failed transaction",
+    "G1a": "aborted read: a transaction read a value from an aborted transaction",
     "G1b": "intermediate read: a transaction read a value that its writer then overwrote",
     "G1c": "circular information flow: each transaction read or overwrote a value of the next one",
     "lost-update": "several transactions read the same version, and each replaced it",
@@ -25,7 +25,7 @@ MEANINGS = {
     "G-nonadjacent": "a cycle of transactions that missed writes, which no snapshots explain",
     "G2-item": "write skew: each transaction missed a write of the next one",
     "G-SI": "overlapping transactions wrote the same key, and each missed a write of another one",
-    "dirty-update": "a committed write is based on a value of a failed transaction",
+    "dirty-update": "a committed write is based on a value from an aborted transaction",
     "incompatible-order": "two reads of a list show its elements in different orders",
     "internal": "a transaction missed its own earlier read or write",
     "future-read": "a transaction read a value that it wrote only later",
@@ -93,13 +93,13 @@ LEVELS = {
         READ_COMMITTED,
     ),
     "repeatable-read": Level(
-        "Read committed, and no cycle of reads and writes of keys (G-single, G2-item, lost update): PL-2.99.",
+        "Read committed, and no cycle with item anti-dependencies (G-single, G2-item, lost update): PL-2.99.",
         REPEATABLE_READ,
     ),
     "snapshot-isolation": Level(
-        "Every transaction reads one snapshot. Of two that write the same key at once, one fails.", SNAPSHOT_ISOLATION
+        "Each transaction reads from one snapshot. Of two concurrent writers of a key, one aborts.", SNAPSHOT_ISOLATION
     ),
-    "serializable": Level("All transactions fit one order, one after another: PL-3.", SERIALIZABLE),
+    "serializable": Level("The history is equivalent to a serial execution of its transactions: PL-3.", SERIALIZABLE),
     "strong-session-read-uncommitted": Level(
         "Read uncommitted, and the writes of each session keep their order (G0-process).",
         READ_UNCOMMITTED,
@@ -117,7 +117,7 @@ LEVELS = {
         "Serializable, in an order that respects each session (G2-item-process).", SERIALIZABLE, Order.PROCESS
     ),
     "strong-snapshot-isolation": Level(
-        "Snapshot isolation, and every transaction sees all that ended before it (G-single-realtime).",
+        "Snapshot isolation, and every transaction sees all that committed before it began (G-single-realtime).",
         SNAPSHOT_ISOLATION,
         Order.REALTIME,
     ),

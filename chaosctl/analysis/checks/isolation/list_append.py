@@ -187,7 +187,7 @@ class ListAppend(Inference):
                 continue
             self._observed_txns.add(writer)
             if self.txns[writer].outcome == "fail":
-                why = f"{reading} with {value_text(element)}, which the failed T2 had appended"
+                why = f"{reading} with {value_text(element)}, which the aborted T2 had appended"
                 self.report("G1a", why, reader, writer)
 
     # From the version order to edges.
@@ -244,7 +244,7 @@ class ListAppend(Inference):
             if self.txns[writer].outcome == "fail":
                 failed_writer = writer
             elif failed_writer is not None and self.txns[writer].outcome == "ok":
-                why = f"T2 appended to key {value_text(key)} after the failed T1"
+                why = f"T2 appended to key {value_text(key)} after the aborted T1"
                 self.report("dirty-update", why, failed_writer, writer)
                 failed_writer = None
 

@@ -28,14 +28,14 @@ UNWRITTEN = (None, ())
 
 
 class LongFork:
-    """No two transactions see two writes in opposite orders, as each key is written once.
+    """No two transactions see two writes in opposite orders, given that each key is written once.
 
     For example, x and y are written separately. The check fails if one reader sees only x, and another sees only y.
 
-    Parallel snapshot isolation does not promise this, but snapshot isolation does.
+    Parallel snapshot isolation does not guarantee this, but snapshot isolation does.
     """
 
-    harm = Harm("forbidden anomaly of isolation", is_main=False)
+    harm = Harm("forbidden isolation anomaly", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Succeeded("txn"), CompleteRun())
 
@@ -68,9 +68,9 @@ class LongFork:
                 witnesses.setdefault((seen_key, missed_key), txn)
 
         if not compared:
-            why = "Nothing was compared: no transaction saw one key written and another one not."
+            why = "Nothing to check: no transaction saw one key written and another one not."
             return too_few_operations(recording, why)
-        return passed(f"{count_text(len(compared), 'state')} compared: all fit one order of the writes.")
+        return passed(f"{count_text(len(compared), 'state')} checked: all are consistent with one write order.")
 
 
 class _Snapshot(NamedTuple):

@@ -272,7 +272,7 @@ class RwRegister(Inference):
             if not other_readers:
                 continue
             if self.txns[writer].outcome == "fail":
-                self.report("G1a", f"{reading}, which the failed T2 had written", shown_reader, writer)
+                self.report("G1a", f"{reading}, which the aborted T2 had written", shown_reader, writer)
             elif version in register.intermediate:
                 self.report("G1b", f"{reading}, which T2 wrote and then overwrote", shown_reader, writer)
 

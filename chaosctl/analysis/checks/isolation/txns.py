@@ -104,7 +104,7 @@ def _parse_txn(number: TxnNumber, call: Call) -> Txn:
     if outcome != "ok":
         micro_ops = [(f, key, value) for f, key, value in micro_ops if f != "r"]
     elif isinstance(request.value, list) and not _matches_request(request.value, micro_ops):
-        raise InvalidHistory(f"operation {request.index} got an answer with other micro-operations than it requested")
+        raise InvalidHistory(f"operation {request.index} returned different micro-operations than it requested")
 
     end_row = call.last.index if outcome == "ok" else END_OF_TIME
     return Txn(number, call, outcome, micro_ops, begin_row=request.index, end_row=end_row, process=call.session)

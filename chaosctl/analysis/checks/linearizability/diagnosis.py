@@ -240,7 +240,7 @@ def _compared_value(
 def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrite: _Overwrite | None) -> str:
     answer = call_text(call, key)
     if overwrite is None:
-        return f"No valid order of the operations explains this answer: {answer}."
+        return f"No valid order of the operations explains this response: {answer}."
     newer = value_text(overwrite.newer_value)
     if operation.observed is None:
         return f"{answer}, but {newer} was already written."
@@ -254,7 +254,7 @@ def _call_evidence(key: Hashable, call: Call, end_row: int) -> Evidence:
     if call.outcome == "ok" and call.last.index <= end_row:
         return operation_evidence(call.last, call_text(call, key))
     text = call_text(call, key, mark_unanswered=False)
-    suffix = ", answered later" if call.outcome == "ok" else ", no answer"
+    suffix = ", completed later" if call.outcome == "ok" else ", no response"
     return timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,))
 
 

@@ -51,13 +51,13 @@ MAX_NAMED_KEYS = 6
 
 
 class Linearizable:
-    """All answers fit one order of the operations that respects real time.
+    """All responses are consistent with a total order of the operations that respects real time.
 
     The system must behave like a single copy, on which each operation takes effect at one instant between its request
-    and its answer. While 2 is being written over 1, a read may return either. But once a read has returned 2, no later
-    read may return 1. An operation without an answer may take effect at any later time, or never.
+    and its response. While 2 is being written over 1, a read may return either. But once a read has returned 2, no
+    later read may return 1. An operation without a response may take effect at any later time, or never.
 
-    The check knows these data types, whose values may be plain or `[key, value]`:
+    The check supports these data types, whose values may be plain or `[key, value]`:
 
     - register: `read`, `write`, `cas`, or `txn` for several registers
     - key-value store: `get`, `put`, `append`
@@ -67,7 +67,7 @@ class Linearizable:
     - log: `append`, `read`
     """
 
-    harm = Harm("wrong answer", counted_as=MISSED_WRITES, is_main=False)
+    harm = Harm("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
 
@@ -122,11 +122,13 @@ def judge_objects(
 
     if undecided:
         keys = ", ".join(value_text(key) for key in list(undecided)[:MAX_NAMED_KEYS])
-        reason = f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {keys}."
+        reason = (
+            f"The search for a linearization was too large ({budgets[-1]} configurations or out of memory): {keys}."
+        )
         return untested(reason).with_advice("Use fewer clients or more keys.")
     if not answer_count:  # No answer could have been wrong, for example because clients only wrote.
         return too_few_operations(recording, _why_nothing_compared(model), operations=operation_count)
-    why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'answer')}."
+    why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'response')}."
     return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))
 
 
@@ -192,11 +194,11 @@ def _bare_value(value: Any, *, keyed: bool) -> Any:
 def _why_nothing_compared(model: Model) -> str:
     """Return the reason for the user when `_count_compared` is zero."""
     if isinstance(model, Mutex):
-        return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
+        return "Nothing to check: no client requested the lock while another one held it. Use more clients."
     # A compare-and-set has no result, but its success shows which value it found.
     observers = model.result_operations | ({"cas"} & model.operations)
     names = " or ".join(sorted(observers))
-    return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
+    return f"Nothing to check: no {names} succeeded after an acknowledged or rejected update. Send more operations."
 
 
 def _count_compared(calls: list[Call], operations: Sequence[ObjectOperation], model: Model) -> int:

@@ -55,12 +55,14 @@ def judge_store(recording: Recording) -> CheckResult | None:
     cited.sort(key=lambda each: each.start_ns)
 
     finding = violated(
-        f"Whichever node was away, the others served nothing: {', '.join(each.phrase for each in cited)}.",
-        *(each.evidence(f"nothing was served without {name_nodes(sorted(each.away))}") for each in cited),
+        f"Losing any node made the others unavailable: {', '.join(each.phrase for each in cited)}.",
+        *(each.evidence(f"no request succeeded without {name_nodes(sorted(each.away))}") for each in cited),
     )
     if any(each.length_ns < info.timing.recovery_timeout_ns for each in cited):
         timeout_s = info.timing.recovery_timeout_ns / NS_PER_S
-        return as_suspected(finding, f"To see whether they go on, let each outlast recovery_timeout ({timeout_s:g} s).")
+        return as_suspected(
+            finding, f"To see whether they recover, let each fault outlast recovery_timeout ({timeout_s:g} s)."
+        )
     is_proven = all(each.is_proven(recording) for each in cited)
     return finding if is_proven else suspected_on_busy_machine(finding, recording)
 
@@ -71,8 +73,10 @@ def single_points_of_failure(recording: Recording) -> Iterator[str]:
     lasting = {each.away: each for each in _absences_without_service(recording) if each.length_ns >= timeout_ns}
     for nodes, absence in lasting.items():
         names = name_nodes(sorted(nodes))
-        what = f"{names} is a single point of failure" if len(nodes) == 1 else f"The store cannot lose {names}"
-        yield f"{what}: the others served nothing {absence.phrase}."
+        what = (
+            f"{names} is a single point of failure" if len(nodes) == 1 else f"The store cannot tolerate losing {names}"
+        )
+        yield f"{what}: the others were unavailable {absence.phrase}."
 
 
 def _absences_without_service(recording: Recording) -> Iterator[_Absence]:

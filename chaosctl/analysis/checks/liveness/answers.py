@@ -25,13 +25,13 @@ MIN_IGNORED_REQUESTS = 3
 
 
 class Answers:
-    """Every node answers each request that it reads, in the right form.
+    """Every node sends a well-formed response to each request that it receives.
 
-    chaosctl always checks this for your own nodes. Requests near a fault do not count, because the node may wait for
-    another one.
+    chaosctl always checks this for your own nodes. Requests around the time of a fault are exempt, because the node may
+    be waiting for a peer.
     """
 
-    harm = Harm("request left without an answer", is_outage=True)
+    harm = Harm("ignored request", is_outage=True)
     timing = Timing.END_OF_RUN  # An open request may still get its answer.
     needs = (Sent(),)
 
@@ -40,24 +40,25 @@ class Answers:
             evidence = (
                 Evidence(f"{event.node}: {event.why} {at_time(event.time)}") for event in malformed[:MAX_EXAMPLES]
             )
-            return violated(f"{malformed[0].node} sent a malformed answer: {malformed[0].why}.", *evidence)
+            return violated(f"{malformed[0].node} sent a malformed response: {malformed[0].why}.", *evidence)
 
         requests = delivered_requests(recording)
         if not requests:
-            return too_few_operations(recording, "Nothing was compared: no node read a request.")
+            return too_few_operations(recording, "Nothing to check: no node received a request.")
         ignored = ignored_without_faults(recording, requests)
         if len(ignored) < MIN_IGNORED_REQUESTS:
-            why = f"No node ignored {MIN_IGNORED_REQUESTS} or more requests without a fault or loss to excuse it."
+            why = f"No node ignored {MIN_IGNORED_REQUESTS} or more requests except around faults or message loss."
             return passed(why, requests=len(requests))
         if unusable_output := _find_unusable_output(recording, ignored[0].node):
             return unusable_output
-        return report_ignored_requests(recording, ignored, although="no fault was near")
+        return report_ignored_requests(recording, ignored, although="no fault explains it")
 
 
 class DurableAnswers:
-    """A node answers a request only after its disk has everything that the request changed.
+    """A node responds to a request only after it has fsynced everything that the request changed.
 
-    Otherwise, a crash could undo what the node has confirmed. The nodes report this themselves, even without a crash.
+    Otherwise, a crash could undo what the node has acknowledged. The nodes report this themselves, even without a
+    crash.
     """
 
     timing = Timing.NO_ORDER
@@ -66,22 +67,22 @@ class DurableAnswers:
     def judge(self, recording: Recording) -> CheckResult:
         if early := events_of(recording, AnsweredEarly):
             why = (
-                f'{early[0].node} answered "{early[0].answer}" before its disk had what the request changed. '
-                "Sync first, or set `is_replicated = True` on the role if a quorum already has the change on disk."
+                f'{early[0].node} responded with "{early[0].answer}" before its changes were durable. '
+                "Fsync first, or set `is_replicated = True` on the role if a quorum already has the change on disk."
             )
-            evidence = (event_evidence(event, "answered too early") for event in early[:MAX_EXAMPLES])
+            evidence = (event_evidence(event, "responded before fsync") for event in early[:MAX_EXAMPLES])
             return violated(why, *evidence, answers=len(early))
-        return passed("No node reported an answer before its sync.")
+        return passed("No node reported responding before fsync.")
 
 
 def _find_unusable_output(recording: Recording, node: str) -> CheckResult | None:
     """Explain a node's silence by answers that it wrote, but that could not reach a client."""
     for malformed in events_of(recording, MalformedLine):
         if malformed.node == node and malformed.line.startswith("{"):  # Other lines are stray logging.
-            return violated(f"{node} sent an unreadable line: {malformed.why}", _line_evidence(malformed))
+            return violated(f"{node} sent an unparsable line: {malformed.why}", _line_evidence(malformed))
     for unmatched in events_of(recording, NeverAsked):
         if unmatched.node == node:
-            why = f"{node} sent answers whose in_reply_to is not the msg_id of a request."
+            why = f"{node} sent responses whose in_reply_to is not the msg_id of a request."
             return violated(why, _line_evidence(unmatched))
     return None
 

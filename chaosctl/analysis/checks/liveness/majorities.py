@@ -31,16 +31,18 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, pas
 
 
 class MajorityGoesOn:
-    """While a fault lasts, a healthy majority has a leader within `recovery_timeout`, and a store needs not all nodes.
+    """During a fault, a healthy majority has a leader within `recovery_timeout`, and a store does not need every node.
 
-    A service gets this check if three or more of its nodes know each other, unless it promises `no-failover`. Nodes are
-    healthy if no fault touches them, their links to each other, or another service. A leader that is only slow, stalled
-    or partly cut off demands no failover. Nor is a leader demanded while a node can call elections, but cannot hear.
+    A service gets this check if three or more of its nodes are peers, unless it promises `no-failover`. Nodes are
+    healthy if no fault affects them, their links to each other, or another service. A leader that is only slow, stalled
+    or partially partitioned requires no failover. Nor is a leader required while a node can start elections but cannot
+    receive messages.
 
-    A store fails if it serves nothing for `recovery_timeout` whichever node is away. If only one node stops it, as a
-    fixed primary does, it passes, and the report names that single point of failure.
+    A store fails if losing any one of its nodes makes it unavailable for `recovery_timeout`. If it depends on just one
+    node, such as a fixed primary, it passes, and the report names that single point of failure.
 
-    An `adaptive` step in which the majority does not go on is repeated after a rest, and only that repetition counts.
+    An `adaptive` step in which the majority is unavailable is retried after a fault-free period, and only the second
+    attempt counts.
     """
 
     rank = Rank.PROGRESS
@@ -54,10 +56,12 @@ class MajorityGoesOn:
             # `PastNetwork` says that a node's connections did not go through chaosctl's network as expected. Then we
             # cannot be sure which links the faults have hit, and so whether the majority was healthy.
             is_unsure = events_of(recording, PastNetwork)
-            return as_suspected(finding, "But the faults may have hit other links too.") if is_unsure else finding
+            return as_suspected(finding, "But the faults may have affected other links too.") if is_unsure else finding
         # A complete run is not among the `needs`, because a violation counts even if the run was interrupted later.
         if unknown := CompleteRun().unmet_in(recording):
             return unknown
-        why = " ".join(single_points_of_failure(recording)) or "No healthy majority stood still for recovery_timeout."
+        why = (
+            " ".join(single_points_of_failure(recording)) or "No healthy majority was unavailable for recovery_timeout."
+        )
         result = passed(why, faults=len(Phases.of(recording).faults))
         return replace(result, leaderless_ns=longest_leaderless_first_try_ns(recording))

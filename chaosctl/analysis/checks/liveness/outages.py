@@ -79,7 +79,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
     if _always_timed_out(recording, worst):
         return as_suspected(untested(why, *evidence), recording.info.timing.timeout_advice or timeout_advice(recording))
     if _may_have_lost_each_attempt(recording, outage, worst):
-        advice = f"The network may have lost each attempt. {longer_recovery_advice(outage.timeout_ns)}"
+        advice = f"The network may have dropped every attempt. {longer_recovery_advice(outage.timeout_ns)}"
         return as_suspected(untested(why, *evidence), advice)
 
     # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
@@ -103,7 +103,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
 
 def _damage_advice(recording: Recording, outage: NotRecovered) -> str | None:
     if "no-failover" in recording.info.contract.promises and damaged_nodes(recording, outage.until_ns):
-        return 'With promise = "no-failover", the others may depend on the damaged node. Damage a follower instead.'
+        return 'With promise = "no-failover", the others may depend on the corrupted node. Corrupt a follower instead.'
     return None
 
 
@@ -123,9 +123,7 @@ def _tight_timeout_advice(recording: Recording) -> str | None:
     timeout_ms = recording.info.timeout * 1000
     if usual_ms <= timeout_ms / 2:
         return None
-    return (
-        f'An answer usually took {usual_ms:.0f} ms. Set workload.timeout = "{SLOW_SYSTEM_HEADROOM * usual_ms:.0f}ms".'
-    )
+    return f'Typical latency was {usual_ms:.0f} ms. Set workload.timeout = "{SLOW_SYSTEM_HEADROOM * usual_ms:.0f}ms".'
 
 
 def _overload_advice(recording: Recording) -> str | None:
@@ -178,7 +176,7 @@ def _symptom_text(outage: NotRecovered, worst: UnservedOperation) -> str:
                 operation += f" for key {worst.key}"
             return f"{nodes} did not serve {operation}"
         case "refuses":
-            return f"{nodes} refused every {worst.kind}"
+            return f"{nodes} rejected every {worst.kind}"
         case "exits":
             return f"{nodes} kept exiting with an error"
         case "unsettled":

@@ -45,19 +45,20 @@ MAX_SHOWN_EXITS = 6
 
 
 class Progress:
-    """No node exits on its own, and after the last fault every node serves again within `recovery_timeout`.
+    """No node exits unexpectedly, and after the last fault every node recovers within `recovery_timeout`.
 
-    chaosctl always checks this, because a system that does nothing would break no other rule. It demands that:
+    chaosctl always checks this, because a system that does nothing would violate no safety property. It requires that:
 
-    - Each kind of operation works again for every key, and all final reads are answered.
+    - Each kind of operation succeeds again for every key, and all final reads complete.
     - No program stays stuck until it is restarted, or keeps exiting with an error.
-    - No node or account keeps refusing withdrawals, transfers or orders although reads show enough money and goods.
+    - No node or account keeps rejecting withdrawals, transfers or orders although reads show enough money and goods.
 
-    A follower may refuse what its leader serves, unless its pattern's roles are `AlwaysAnswering`, as all built-in ones
-    are. In a simulation, such a node must also answer or refuse every request that it reads, even in a partition.
+    A follower may reject requests that its leader serves, unless its pattern's roles are `AlwaysAnswering`, as all
+    built-in ones are. In a simulation, such a node must also serve or reject every request that it receives, even in a
+    partition.
 
-    A service may exit at a disk error, but must serve again after its restart. Only a node with a damaged file may stay
-    down or refuse.
+    A service may exit on a disk error, but must recover after its restart. Only a node with a corrupted file may stay
+    down or reject requests.
     """
 
     rank = Rank.PROGRESS
@@ -76,17 +77,17 @@ class Progress:
                 return finding
 
         if recording.info.load.has_clients and not any(call.is_answered for call in calls_of(recording)):
-            return too_few_answers(recording, "No node served any operation.")
+            return too_few_answers(recording, "No operation succeeded on any node.")
         refusing = {node for node in damaged_nodes(recording) if failed_final_reads(recording, node)}
         if excused := sorted(refusing | nodes_that_stayed_down(recording)):
-            return passed(f"The system served at the end, except for {', '.join(excused)}, where a file is damaged.")
+            return passed(f"The system was available at the end, except for {', '.join(excused)} (corrupted file).")
         waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
-        wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for that." if waited_ns else ""
-        return passed(f"The system served at the end.{wait_remark}")
+        wait_remark = f" chaosctl waited {waited_ns / NS_PER_S:.1f} s for recovery." if waited_ns else ""
+        return passed(f"The system was available at the end.{wait_remark}")
 
 
 class NoExceptions:
-    """No node raises an exception that ends it.
+    """No node crashes with an unhandled exception.
 
     The model checker uses this in place of `progress`, which needs a whole run.
     """
@@ -99,7 +100,7 @@ class NoExceptions:
         if deaths := events_of(recording, Died):
             first = deaths[0]
             why = f"{first.node} {as_sentence(first.why)}"
-            return violated(why, timed_evidence(f"{first.node} ended on its own", first.time))
+            return violated(why, timed_evidence(f"{first.node} exited unexpectedly", first.time))
         if not events_of(recording, Started):
             return untested("No node was started.")
         return passed("No node raised an exception.")
@@ -116,7 +117,7 @@ def _find_dead_server(recording: Recording) -> CheckResult | None:
     for failed_start in (*exits_during_start, *events_of(recording, NoInitOk)):
         if failed_start.node in recording.info.service.server_nodes and not _became_ready(recording, failed_start):
             advice = "See its stderr.log, or raise its start_timeout."
-            return untested(f"chaosctl could not start the server {failed_start.node} again.").with_advice(advice)
+            return untested(f"chaosctl could not restart the server {failed_start.node}.").with_advice(advice)
     return None
 
 
@@ -163,7 +164,7 @@ def _find_hung_restart(recording: Recording) -> CheckResult | None:
     for event in events_of(recording, NoInitOk):
         if event.incarnation > 0 and not _became_ready(recording, event):
             since_ns = max(start.time for start in events_of(recording, Started) if start.node == event.node)
-            why = f"{event.node} could not start again: init got {event.why}."
+            why = f"{event.node} could not restart: init got {event.why}."
             return overdue(why, since_ns=since_ns, waits_for=(), until_ns=last_event_ns(recording))
     return None
 
@@ -188,11 +189,11 @@ def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
     scope = f"through {node}" if node else f"from {account}"
     why = (
         f"No {first.invoked.f} {scope} succeeded after {first.invoked.time / NS_PER_S:.3f} s. "
-        f"{len(calls)} were refused, although reads showed enough for them."
+        f"{len(calls)} were rejected, although reads showed sufficient balances."
     )
     return overdue(
         why,
-        *(operation_evidence(call.last, f"{call.last.node} refused {call.invoked.f}") for call in (first, last)),
+        *(operation_evidence(call.last, f"{call.last.node} rejected {call.invoked.f}") for call in (first, last)),
         since_ns=first.invoked.time,
         waits_for=recording.info.nodes,
         # A lock of an unfinished request may explain the refusals for a while.
@@ -210,8 +211,8 @@ def _find_garbled_answer(recording: Recording) -> CheckResult | None:
     for node in sorted(damaged_nodes(recording)):
         for call in failed_final_reads(recording, node):
             if call.error in ("malformed", "not-supported"):
-                why = f"{node}, where a file is damaged, gave an answer that chaosctl cannot read ({error_text(call)})."
-                return untested(why).with_advice("If it means to refuse, let it answer with status 503.")
+                why = f"{node}, which has a corrupted file, sent an unparsable response ({error_text(call)})."
+                return untested(why).with_advice("To reject a request, it should return status 503.")
     return None
 
 
@@ -236,7 +237,7 @@ def _became_ready(recording: Recording, event: RunnerEvent) -> bool:
 
 
 def _exit_evidence(event: Exited) -> Evidence:
-    again = " again" if event.incarnation > 0 else ""
-    how_it_ended = f"could not start{again}: it exited" if event.was_starting else "exited on its own"
+    verb = "restart" if event.incarnation > 0 else "start"
+    how_it_ended = f"could not {verb}: it exited" if event.was_starting else "exited unexpectedly"
     error = f": {event.error!r}" if event.error else ""
     return timed_evidence(f"{event.node} {how_it_ended}", event.time, f" with status {event.status}{error}")

@@ -59,13 +59,13 @@ from chaosctl.analysis.verdict.result import (
 
 
 class AckTruth:
-    """An acknowledged transfer or order takes effect, and a refused one never does.
+    """An acknowledged transfer or order takes effect, and a rejected one never does.
 
-    For example, the check fails if a client is told that its transfer was refused, but the money moves. If the nodes do
-    not report their transactions, chaosctl compares the final balances with the answers that clients received.
+    For example, the check fails if a client is told that its transfer was rejected, but the money moves. If the nodes
+    do not report their transactions, chaosctl compares the final balances with the responses that clients received.
     """
 
-    harm = Harm("wrong answer", is_main=False)
+    harm = Harm("incorrect response", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Sent(), CompleteRun())
 
@@ -104,7 +104,7 @@ def _judge_commits(recording: Recording) -> CheckResult:
         acknowledged_count = sum(call.outcome == "ok" for call in calls[legs])
         committed_count = sum(transaction.is_committed for transaction in group)
         unfinished += max(0, acknowledged_count - committed_count)
-    claim = "No refused request took effect, and every acknowledged one did"
+    claim = "No rejected request took effect, and every acknowledged one did"
     why = with_exception(claim, unfinished, "request", "still in progress")
     return passed(why, ok=outcomes["ok"], transfers=outcomes.total())
 
@@ -177,7 +177,9 @@ def _find_too_many_commits(
     refused = [call for call in calls if call.outcome == "fail"]
     committed = [transaction for transaction in transactions if transaction.events_of_type(Committed)]
     if committed and not calls:
-        finding = violated(f"Nodes moved {transfer_text}, but no client requested this.", *_branch_evidence(committed))
+        finding = violated(
+            f"Nodes transferred {transfer_text}, but no client requested this.", *_branch_evidence(committed)
+        )
         return finding.with_damage(
             Damage(len(committed), "transaction", "committed without a request", is_lower_bound=True)
         )
@@ -187,22 +189,24 @@ def _find_too_many_commits(
     if len(calls) > 1:
         why = (
             f"{len(committed)} transfers of {transfer_text} took effect, "
-            f"but of {len(calls)} requests {len(refused)} were refused."
+            f"but of {len(calls)} requests {len(refused)} were rejected."
         )
     elif refused:
-        why = f"A transfer of {transfer_text} was refused, but took effect."
+        why = f"A transfer of {transfer_text} was rejected, but took effect."
     else:
         why = f"A transfer of {transfer_text} took effect more than once."
     finding = violated(why, *_answer_evidence(refused or acknowledged, transfer_text), *_branch_evidence(committed))
     excess = len(committed) - (len(calls) - len(refused))
-    effect = "committed for a rejected request" if excess <= len(refused) else "committed beyond the requests"
+    effect = "committed for a rejected request" if excess <= len(refused) else "committed more often than requested"
     return finding.with_damage(Damage(excess, "transaction", effect, is_lower_bound=True))
 
 
 def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence]:
     for call in calls[:MAX_EXAMPLES]:
-        outcome = "received an acknowledgement" if call.outcome == "ok" else "was refused"
-        yield operation_evidence(call.last, f"{client_name(call.last)} asked to move {transfer_text} and {outcome}")
+        outcome = "received an acknowledgement" if call.outcome == "ok" else "was rejected"
+        yield operation_evidence(
+            call.last, f"{client_name(call.last)} requested a transfer of {transfer_text} and {outcome}"
+        )
 
 
 def _branch_evidence(transactions: list[DistributedTransaction]) -> Iterator[Evidence]:
@@ -232,7 +236,7 @@ def _judge_balances(recording: Recording) -> CheckResult:
     last_audit_ns = max((audit.call.invoked.time for audit in audits), default=0)
     has_earlier_answer = any(call.outcome != "info" and call.last.time < last_audit_ns for call in calls)
     if not opening or not has_earlier_answer:
-        why = "Nothing was compared. This needs answered transfers, and balances before and after them."
+        why = "Nothing to check. This needs completed transfers, and balances before and after them."
         return too_few_operations(recording, why)
 
     transfers = _possible_transfers(calls)
@@ -242,7 +246,7 @@ def _judge_balances(recording: Recording) -> CheckResult:
         if violation := _find_impossible_balance(audit, opening, transfers):
             return violation
     acknowledged = sum(call.outcome == "ok" for call in calls)
-    return passed("The final balances fit the answers that clients received.", ok=acknowledged)
+    return passed("The final balances match the responses that clients received.", ok=acknowledged)
 
 
 def _possible_transfers(calls: list[Call]) -> list[_Transfer] | None:

@@ -79,7 +79,7 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
-    harm = Harm("transaction left half done")
+    harm = Harm("partial commit")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())
@@ -111,7 +111,7 @@ class AtomicCommit:
 
 
 class SingleEffect:
-    """Each participant commits a transaction at most once, also if it receives the request again."""
+    """Each participant commits a transaction at most once, even if it receives a duplicate request."""
 
     harm = Harm("effect applied twice")
     rank = Rank.DATA
@@ -129,7 +129,7 @@ class SingleEffect:
             if len(commits) > 1:
                 why = f"{branch.node} committed {_transaction_text(commits[0].gid)} twice."
                 if commits[0].gid in reused_gids(recording):
-                    reason = f"{why} But the coordinator lost its disk, and gave that ID to a second transaction."
+                    reason = f"{why} But the coordinator lost its disk, and reused that ID for a second transaction."
                     inconclusive = untested(reason).with_advice(KEEP_DISK_ADVICE)
                     continue
                 if branch.node not in nodes_with_disk_loss(recording):
@@ -159,7 +159,7 @@ class NothingInDoubt:
         if not stuck:
             claim = "At the end, no transaction was in doubt"
             late_count = len({prepare.gid for prepare in open_prepares})
-            return passed(with_exception(claim, late_count, "transaction", "prepared too late to judge"), **counts)
+            return passed(with_exception(claim, late_count, "transaction", "prepared too late to check"), **counts)
 
         oldest = min(stuck, key=attrgetter("time"))
         seconds = (recording.info.end_ns - oldest.time) / NS_PER_S
@@ -199,10 +199,11 @@ class NothingReserved:
 
 
 class HeuristicsTold:
-    """A participant that decided on its own, and wrongly, reports it.
+    """A participant reports any heuristic decision that contradicts the transaction's outcome.
 
-    Two-phase commit calls this a heuristic decision. If a participant aborts without waiting while the coordinator
-    commits, it must report the mismatch. Reporting a mismatch that did not happen also fails the check.
+    In two-phase commit, a heuristic decision is one that a participant makes unilaterally. If a participant aborts
+    without waiting while the coordinator commits, it must report the mismatch. Reporting a mismatch that did not happen
+    also fails the check.
     """
 
     timing = Timing.NODE_ORDER
@@ -216,7 +217,7 @@ class HeuristicsTold:
 
         for branch, report in damage_reports.items():
             if branch not in wrong:
-                text = f"reported damage to {report.gid}"
+                text = f"reported heuristic damage to {report.gid}"
                 why = f"{report.node} {text}, but its decision was right."
                 return untested_if_disk_lost(recording, violated(why, event_evidence(report, text), **counts))
 
@@ -228,9 +229,9 @@ class HeuristicsTold:
                 evidence = event_evidence(event, text)
                 finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
                 return untested_if_disk_lost(recording, finding)
-        claim = "Nodes reported every wrong heuristic decision" if heuristics else "No node decided heuristically"
+        claim = "Nodes reported every wrong heuristic decision" if heuristics else "No node made a heuristic decision"
         untold = len(wrong.keys() - damage_reports.keys())
-        return passed(with_exception(claim, untold, "decision", "made too late to judge"), **counts)
+        return passed(with_exception(claim, untold, "decision", "made too late to check"), **counts)
 
 
 # Atomicity.
@@ -397,7 +398,7 @@ def _report_unexplained_balances(replay: AuditReplay) -> CheckResult:
         *map(_step_evidence, related[-MAX_EXAMPLES:]),
     )
     row = ComparedValue(f"{account} on {replay.audit.node}", expected.get(account, 0), actual.get(account, 0))
-    return at_least_one(finding, "balance", "at odds with the commits").with_comparison("Final balances", row)
+    return at_least_one(finding, "balance", "inconsistent with the commits").with_comparison("Final balances", row)
 
 
 # Heuristic decisions.

@@ -68,7 +68,7 @@ from chaosctl.analysis.verdict.result import (
 
 
 class Conservation:
-    """No money or goods appear or disappear: the final totals equal the first ones.
+    """No money or goods appear or disappear: the final totals equal the initial totals.
 
     In a history without audits, such as one of Jepsen's bank test, all reads of all accounts must have the same total.
     """
@@ -108,14 +108,14 @@ def _judge_reads(recording: Recording) -> CheckResult:
     reads = balance_reads(recording)
     info = recording.info
     if len(reads) < len(successful_calls(recording, "read")):
-        return not_applicable(recording, "Some reads did not return all balances as whole numbers.")
+        return not_applicable(recording, "Some reads did not return all balances as integers.")
 
     if info.initial is not None or info.initial_by_key:
         expected = sum(info.initial_value(account) or 0 for account in reads[0].result)
     elif len(reads) > 1:
         expected = sum(reads[0].result.values())
     else:
-        why = "Nothing was compared: the opening balances are unknown, and there was only one read."
+        why = "Nothing to check: the opening balances are unknown, and there was only one read."
         return too_few_operations(recording, why)
 
     for read in reads:
@@ -127,7 +127,7 @@ def _judge_reads(recording: Recording) -> CheckResult:
             effect = "too much in a read" if total > expected else "too little in a read"
             damage = Damage(abs(total - expected), "unit of money", effect, times_ns=(read.ended_ns,))
             return finding.with_damage(damage).with_comparison("Balances", total_row)
-    return passed(f"{count_text(len(reads), 'read')} compared: the balances always added up to {expected}.")
+    return passed(f"{count_text(len(reads), 'read')} checked: the balances always added up to {expected}.")
 
 
 def _judge_replicas(audits: list[Audit], expected: int) -> CheckResult:

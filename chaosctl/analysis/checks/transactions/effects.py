@@ -57,12 +57,12 @@ WAIT_LONGER_ADVICE = "Set expect.deadline to the time that such work may take."
 class Effects:
     """Each operation that an application acknowledged has its effects. Any other has all of them, or none.
 
-    An effect is something that an operation must leave behind, such as an order's row and its payment. You declare
-    effects in `[expect.effects]`. A missing one may only be late, so it fails the check only once no work is `pending`,
-    or after the `deadline`.
+    An effect is something that an operation must produce, such as an order's row and its payment. You declare effects
+    in `[expect.effects]`. A missing one may only be late, so it fails the check only once no work is `pending`, or
+    after the `deadline`.
     """
 
-    harm = Harm("work lost or doubled", counted_as=("lost-writes",), is_main=False)
+    harm = Harm("work lost or duplicated", counted_as=("lost-writes",), is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent(), CompleteRun())
 
@@ -88,7 +88,7 @@ class Effects:
             return _judge_incomplete(recording, final, incomplete)
         if any(final.reading.pending.values()):
             pending = _pending_text(final)
-            reason = f"After {_wait_text(final)}, {pending}, and may repeat an effect."
+            reason = f"After {_wait_text(final)}, {pending}, and may duplicate an effect."
             return untested(reason).with_advice(WAIT_LONGER_ADVICE)
         return _judge_complete(recording, final, traces)
 
@@ -127,7 +127,7 @@ def _find_reused_ids(attempts: list[RequestAttempt]) -> Iterator[CheckResult]:
             text = f"{row.f} returned it {at_time(earlier.row.time)} and {at_time(row.time)}"
             evidence = Evidence(text, operations=(earlier.row.index, row.index), time_ns=row.time)
             finding = violated(f"Two different operations got the ID {row.value}.", evidence)
-            yield at_least_one(finding, "ID", "given twice")
+            yield at_least_one(finding, "ID", "issued twice")
 
 
 def _find_surplus_ids(
@@ -146,7 +146,7 @@ def _find_surplus_ids(
                 operations = count_text(sent_count, "operation")
                 why = f'The effect "{effect}" happened {effect_count} times for only {operations}.'
                 finding = violated(
-                    why, Evidence(f"{operation} was repeated under a new ID"), duplicated=effect_count - sent_count
+                    why, Evidence(f"{operation} was retried under a new ID"), duplicated=effect_count - sent_count
                 )
                 excess = effect_count - sent_count
                 yield finding.with_damage(Damage(excess, f'duplicate of "{effect}"', "created", is_lower_bound=True))
@@ -191,7 +191,7 @@ def _judge_complete(recording: Recording, final: FinalReading, traces: list[Trac
     outcomes = Counter(trace.outcome for trace in traces if trace.is_acknowledged)
     if not outcomes:
         return too_few_operations(recording, "No operation with effects was acknowledged.")
-    why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the right effects after {_wait_text(final)}"
+    why = f"{count_text(outcomes.total(), 'acknowledged operation')} had the expected effects after {_wait_text(final)}"
     if names := _outcome_names(final):
         breakdown = ", ".join(f"{outcomes[name]} {name}" for name in names)
         why += f" ({breakdown})"

@@ -50,10 +50,10 @@ MAX_CONCURRENT_COMMITS = 10
 
 
 class LocalConservation:
-    """Every audit of a node fits its committed transactions, without half of one.
+    """Every audit of a node matches its committed transactions, and never sees a partial one.
 
     An audit includes every transaction that was committed before the client requested the audit, and none that was
-    committed after the answer.
+    committed after the response.
     """
 
     timing = Timing.NODE_ORDER  # It compares an audit only with the commits of the same node.
@@ -71,9 +71,11 @@ class LocalConservation:
                     return audit.violation()
 
         if not compared_count:
-            why = "No audit could be compared: the commits before it are not fully known."
+            why = "No audit could be checked: the preceding commits are not fully known."
             return too_few_operations(recording, why)
-        why = f"{count_text(compared_count, 'audit')} compared: each fits the transactions that its node had committed."
+        why = (
+            f"{count_text(compared_count, 'audit')} checked: each matches the transactions that its node had committed."
+        )
         return passed(why, audits=compared_count)
 
 
@@ -139,7 +141,7 @@ class _AuditWithCommits:
         finding = violated(
             why, operation_evidence(self.call.last, f"an audit of {node} found {remainder_text}"), *commit_evidence
         )
-        return at_least_one(finding, "balance", "at odds with the commits")
+        return at_least_one(finding, "balance", "inconsistent with the commits")
 
 
 def _all_audits_with_commits(recording: Recording) -> Iterator[_AuditWithCommits]:

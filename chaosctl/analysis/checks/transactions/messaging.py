@@ -56,9 +56,9 @@ from chaosctl.support.units import NS_PER_S
 
 
 class NothingLeft:
-    """After the grace period, every message is consumed, taken back or kept as a dead letter.
+    """After the grace period, every message is consumed, withdrawn or dead-lettered.
 
-    A message becomes a dead letter after `tries` failed deliveries. An operator can have it delivered again.
+    A message becomes a dead letter after `tries` failed deliveries. An operator can have it redelivered.
     """
 
     rank = Rank.PROGRESS
@@ -77,15 +77,13 @@ class NothingLeft:
         if redelivery := _find_excess_delivery(recording):
             why = (
                 f"{redelivery.node} delivered {redelivery.message} again after {redelivery.nth} failed attempts,"
-                " but should have made it a dead letter."
+                " but should have dead-lettered it."
             )
             return violated(why, event_evidence(redelivery, f"redelivered {redelivery.message}"), **counts)
 
         if event := _find_ignored_dead_letter(recording):
-            why = (
-                f"An operator made {event.node} deliver its dead letters again, but it did not deliver {event.message}."
-            )
-            return _report_stuck_message(recording, event, why, f"made {event.message} a dead letter", counts)
+            why = f"An operator made {event.node} redeliver its dead letters, but it did not deliver {event.message}."
+            return _report_stuck_message(recording, event, why, f"dead-lettered {event.message}", counts)
 
         if undelivered:
             oldest = min(undelivered, key=attrgetter("time"))
@@ -95,7 +93,7 @@ class NothingLeft:
 
         claim = "At the end, only dead letters were left" if dead_letter_count else "At the end, no message was left"
         late_count = sum(isinstance(event, MessageStored) for event in states)
-        return passed(with_exception(claim, late_count, "message", "stored too late to judge"), **counts)
+        return passed(with_exception(claim, late_count, "message", "stored too late to check"), **counts)
 
 
 class AcknowledgedMessages:
@@ -124,7 +122,7 @@ class AcknowledgedMessages:
             received = sum(message.processed_ns is not None for message in messages)
             why = f"The consumers received {received} of the {all_messages_text}."
             if received < len(messages):
-                why += " The rest were withdrawn, or came too late to judge."
+                why += " The rest were withdrawn, or were sent too late to check."
             return passed(why, **counts)
         if lost:
             finding = overdue(
@@ -137,7 +135,7 @@ class AcknowledgedMessages:
             damage = Damage.of_cases(_acknowledged_ns(lost), "acknowledged message", "lost", counted_as=MISSING_WRITES)
             return replace(finding, tells_loss=True).with_damage(damage)
 
-        why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
+        why = f"{len(waiting)} of {len(messages)} messages are still waiting for their consumers."
         if any(message.is_held_by_broker for message in waiting):
             # The broker still has a message and can deliver it again. Perhaps the consumer refused it.
             return untested(why, **counts).with_advice(_held_message_advice(recording))

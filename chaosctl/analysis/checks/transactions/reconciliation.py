@@ -39,7 +39,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Damage, overdue, passe
 
 
 class ReconcilesExactly:
-    """The reconciler reports exactly the damage that was done, and repairs it once."""
+    """The reconciler reports exactly the discrepancies that faults caused, and repairs each once."""
 
     timing = Timing.NODE_ORDER
     needs = (Reported("committed"), CompleteRun())
@@ -61,22 +61,22 @@ class ReconcilesExactly:
             certain = [event for event in invented if not _was_held_up_in_broker(recording, event)]
             event = (certain or invented)[0]
             report = f"reported {event.subject}"
-            why = f"{event.node} {report}, but no fault had damaged that record, and no broker had lost it."
+            why = f"{event.node} {report}, but no fault had corrupted that record, and no broker had lost it."
             finding = violated(why, event_evidence(event, report), **counts)
             finding = untested_if_disk_lost(recording, about_transfer(recording, finding, event.gid))
             return finding if certain else suspected_on_busy_machine(finding, recording)
         if missed:
             why = f"No node reported {missed[0].subject}."
-            evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
+            evidence = event_evidence(missed[0], f"was corrupted: {missed[0].subject}")
             finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
-            damage = Damage.of_cases((event.time for event in missed), "damaged record", "overlooked")
+            damage = Damage.of_cases((event.time for event in missed), "corrupted record", "not detected")
             finding = about_transfer(recording, finding, missed[0].gid).with_damage(damage)
             return untested_if_disk_lost(recording, finding)
 
         if injected:
             claim = "Nodes reported only real errors, and every injected one"
             unreported = len(injected.keys() - reported.keys())
-            return passed(with_exception(claim, unreported, "error", "injected too late to judge"), **counts)
+            return passed(with_exception(claim, unreported, "error", "injected too late to check"), **counts)
         if reported:
             return passed("Nodes reported only messages that the broker had lost.", **counts)
         return passed("No error was injected, and none was reported.", **counts)

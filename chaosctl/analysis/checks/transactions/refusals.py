@@ -41,10 +41,10 @@ from chaosctl.support.units import END_OF_TIME
 
 
 class RefusalsJustified:
-    """A transfer or order is refused only if the accounts do not allow it.
+    """A transfer or order is rejected only if the accounts do not allow it.
 
-    A refusal needs an account with too little money or goods, or one that would exceed the option `limit`. Requests
-    that were aborted for other causes, such as a locked account, do not count.
+    A rejection requires an account with insufficient funds or stock, or one that would exceed the option `limit`.
+    Requests that were aborted for other reasons, such as a locked account, do not count.
     """
 
     timing = Timing.GLOBAL_ORDER  # A transaction on another node may have ended before the request.
@@ -56,7 +56,7 @@ class RefusalsJustified:
         if refusals and (damage or nodes_with_disk_loss(recording)):
             # A node that lost a deposit is right to refuse a withdrawal. Other checks judge the loss itself, so this
             # one passes instead of leaving the result unknown.
-            return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
+            return passed("Disks lost data, which can justify any rejection. None was compared with the balances.")
 
         requests = _UnsuccessfulRequests(transfer_calls(recording))
         compared = 0
@@ -65,17 +65,17 @@ class RefusalsJustified:
             compared += bool(candidates)
             if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
                 return _report_needless_refusal(refusal, candidates[-1])
-        why = f"{count_text(compared, 'refusal')} compared: the balances can explain each."
-        return passed(why if compared else "No refusal had to be compared with the balances.", refused=len(refusals))
+        why = f"{count_text(compared, 'rejection')} checked: the balances can explain each."
+        return passed(why if compared else "No rejection had to be compared with the balances.", refused=len(refusals))
 
 
 def _report_needless_refusal(refusal: Decided, call: Call) -> CheckResult:
     request = call.invoked
     transfer_text = legs_text(legs_of(call))
     finding = violated(
-        f"{refusal.node} refused to move {transfer_text}, but the accounts allowed it.",
-        operation_evidence(request, f"{client_name(request)} asked {request.node} to move {transfer_text}"),
-        event_evidence(refusal, "refused this"),
+        f"{refusal.node} rejected a transfer of {transfer_text}, but the accounts allowed it.",
+        operation_evidence(request, f"{client_name(request)} sent {request.node} a transfer of {transfer_text}"),
+        event_evidence(refusal, "rejected it"),
     )
     return at_least_one(finding, "valid request", "rejected")
 

@@ -88,11 +88,11 @@ class OrdersKept:
             if missing := _unlisted_orders(orders, [book]):
                 finding = _report_lost_orders(missing, len(orders), book)
                 return overdue_in_final_read(recording, book, missing[0].last.time, finding)
-        return passed("Every storefront that answered lists all acknowledged orders.", orders=len(orders))
+        return passed("Every storefront that responded lists all acknowledged orders.", orders=len(orders))
 
 
 class OrdersSettled:
-    """At the end, all parts agree: each order is filled, sold and charged, or refused because the item was sold out."""
+    """At the end, all services agree: each order is filled, sold and charged, or rejected as out of stock."""
 
     timing = Timing.END_OF_RUN
     needs = (Sent("books"), Sent("sales"), Sent("charges"), CompleteRun())
@@ -104,7 +104,7 @@ class OrdersSettled:
         state = _FinalState(recording)
         finding = most_severe([*_find_needless_refusals(recording), *state.disagreements()])
         return finding or passed(
-            "All parts agree on every order.", orders=len(state.listed_orders), sold=len(_final_sales(recording))
+            "All services agree on every order.", orders=len(state.listed_orders), sold=len(_final_sales(recording))
         )
 
 
@@ -151,7 +151,7 @@ class NeverOversold:
                 finding = violated(why, *_sales_evidence(recording, sales, item), oversold=count - units)
                 oversold = {each: sold for each, sold in sold_counts.items() if sold > units}
                 rows = [ComparedValue(f"item {each}", f"at most {units}", sold) for each, sold in oversold.items()]
-                damage = Damage(sum(sold - units for sold in oversold.values()), "unit", "sold beyond the stock")
+                damage = Damage(sum(sold - units for sold in oversold.values()), "unit", "oversold")
                 return (
                     finding.about("item", item).with_damage(damage).with_comparison("Units sold", *rows[:MAX_EXAMPLES])
                 )
@@ -159,9 +159,9 @@ class NeverOversold:
 
 
 class SoftStateBounded:
-    """Stock that a customer saw was correct at some moment within the allowed age.
+    """Stock that a customer saw was correct at some moment within the staleness bound.
 
-    The option `expiry` sets that age. With 2 s, a shop may show "5 left" for up to 2 s after the stock fell to 4.
+    The option `expiry` sets that bound. With 2 s, a shop may show "5 left" for up to 2 s after the stock fell to 4.
     """
 
     timing = Timing.TRUE_TIMES
@@ -170,10 +170,10 @@ class SoftStateBounded:
     def judge(self, recording: Recording) -> CheckResult:
         expiry_s = recording.info.options.get("expiry")
         if not isinstance(expiry_s, int | float):
-            return not_applicable(recording, "The allowed age (expiry) is not declared.")
+            return not_applicable(recording, "The staleness bound (expiry) is not declared.")
         answers = successful_calls(recording, "browse")
         finding = most_severe(_find_outdated_levels(recording, answers, expiry_s))
-        return finding or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
+        return finding or passed(f"No response was stale by more than {expiry_s:g} s.", answers=len(answers))
 
 
 # Sales and charges.
@@ -309,7 +309,7 @@ class _FinalState:
                 )
             if status == "refused" and number in reads:
                 record = operation_evidence(reads[number], f"{reads[number].node} has {verb} it")
-                finding = violated(f"Order {number} is refused, but was {verb}.", listing, record)
+                finding = violated(f"Order {number} is rejected, but was {verb}.", listing, record)
                 yield _about_order(finding, number, f"rejected, but {verb}")
 
     def _find_missing_orders(self, book: Call) -> Iterator[CheckResult]:
@@ -346,9 +346,9 @@ def _find_needless_refusals(recording: Recording) -> Iterator[CheckResult]:
         last_report = earlier_reports[-1]
         units = count_text(last_report.left, "unit")
         finding = violated(
-            f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
+            f"Order {refusal.order} was rejected, but {stock} had {units} of item {item}.",
             event_evidence(last_report, f"had {units}"),
-            event_evidence(refusal, f"refused order {refusal.order}"),
+            event_evidence(refusal, f"rejected order {refusal.order}"),
         )
         yield _about_order(finding, refusal.order, "rejected although the item was in stock")
 

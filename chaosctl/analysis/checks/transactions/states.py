@@ -30,9 +30,9 @@ from chaosctl.analysis.verdict.result import CheckResult, passed, untested, viol
 
 
 class MonotoneStates:
-    """A transaction only moves forward: no confirm after a cancel, and one end.
+    """A transaction only moves forward: no confirm after a cancel, and only one terminal state.
 
-    The pattern declares the order (`states`). An earlier state may return if a disk lost the later one.
+    The pattern declares the order (`states`). An earlier state may reappear if a disk lost the later one.
     """
 
     timing = Timing.NODE_ORDER
@@ -55,7 +55,7 @@ class MonotoneStates:
                     evidence = (event_evidence(report, f"reported {subject} as {report.text}") for report in transition)
                     return about_transfer(recording, violated(why, *evidence), subject)
                 inconclusive = untested(f"{why} But its disk may have lost the first.").with_advice(KEEP_DISK_ADVICE)
-        return inconclusive or passed("No reported state went back.", histories=len(histories))
+        return inconclusive or passed("No reported state regressed.", histories=len(histories))
 
 
 class _StateReport(RecordedEvent):

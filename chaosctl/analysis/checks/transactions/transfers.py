@@ -47,9 +47,9 @@ from chaosctl.analysis.verdict.result import (
 
 
 class EventualAtomicity:
-    """At the end, each transfer from before the grace period is complete, or its money is back."""
+    """At the end, each transfer from before the grace period is either complete or compensated."""
 
-    harm = Harm("transaction left half done")
+    harm = Harm("partial commit")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("committed"), CompleteRun())
@@ -65,14 +65,16 @@ class EventualAtomicity:
         if not due and open_count == len(transfers):
             return too_few_operations(recording, "Every transfer was still in progress when the run ended.")
         if not unfinished:
-            why = f"{len(transfers) - open_count} of {len(transfers)} transfers are complete or undone."
-            return passed(f"{why} The rest began too late to judge." if open_count else why, **counts)
+            why = f"{len(transfers) - open_count} of {len(transfers)} transfers are complete or compensated."
+            return passed(f"{why} The rest began too late to check." if open_count else why, **counts)
 
         # A transfer on which nodes still work is slow, but not stuck. So report the one that has been idle the longest.
         idle_since_ns = last_activity_ns(recording)
         oldest = min(unfinished, key=lambda transfer: idle_since_ns[transfer.gid])
         state = (
-            "has a repeated commit" if oldest.gid in repeated_commits(recording) else "is neither complete nor undone"
+            "has a duplicate commit"
+            if oldest.gid in repeated_commits(recording)
+            else "is neither complete nor compensated"
         )
         finding = overdue(
             f"{oldest.gid} {state}: in total it changed {_effects_text(oldest.net_effects())}.",
@@ -86,7 +88,7 @@ class EventualAtomicity:
 
 
 class AcksSettled:
-    """Nodes accept each acknowledged transfer, and no refused one. `eventual-atomicity` checks that it then ends."""
+    """Nodes accept each acknowledged transfer, and no rejected one. `eventual-atomicity` checks that it finishes."""
 
     timing = Timing.NODE_ORDER
     needs = (Reported("accepted_transfer"), CompleteRun())
@@ -106,7 +108,7 @@ class AcksSettled:
         acknowledged = sum(call.outcome == "ok" for group in calls.values() for call in group)
         if not acknowledged:
             return too_few_operations(recording, "No transfer was acknowledged.")
-        why = "Nodes had accepted every acknowledged transfer, and no refused one."
+        why = "Nodes had accepted every acknowledged transfer, and no rejected one."
         return passed(why, ok=acknowledged, accepted=len(by_gid))
 
 
@@ -201,7 +203,9 @@ def _compare_counts(
 
     refused = sum(call.outcome == "fail" for call in calls)
     if len(accepted) > len(calls) - refused:
-        why = f"{len(accepted)} transfers of {transfer_text} were accepted, but {refused} of {len(calls)} were refused."
+        why = (
+            f"{len(accepted)} transfers of {transfer_text} were accepted, but {refused} of {len(calls)} were rejected."
+        )
         if len(calls) == refused == 1:
             why = f"A node accepted a transfer of {transfer_text}, although its client was told that it had failed."
         finding = violated(why, *(event_evidence(event, f"accepted {event.gid}") for event in accepted[:MAX_EXAMPLES]))

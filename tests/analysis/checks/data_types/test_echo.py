@@ -35,4 +35,4 @@ def test_the_evidence_says_which_node_answered_what():
     run = RecordingBuilder().call("echo", 0, 5, value="a", result="b", node="n2")
     (evidence,) = run.check("echo").evidence
     assert evidence.operations == (1,)
-    assert 'n2 received "a" and answered "b"' in evidence.text
+    assert 'n2 received "a" and returned "b"' in evidence.text

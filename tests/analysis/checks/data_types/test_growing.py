@@ -78,7 +78,7 @@ def test_lost_duplicate_and_unknown_elements_fail(text, expected):
 @pytest.mark.parametrize(
     ("text", "why", "evidence"),
     [
-        ("add 1; final n1 -; final n2 -", "n1, n2 answered no final read.", []),
+        ("add 1; final n1 -; final n2 -", "n1, n2 completed no final read.", []),
         (
             "add 0; add 4; final n1 [0, 4]; final n2 [4]",
             "1 of 2 elements is missing from final reads. n2 never returned element 0.",

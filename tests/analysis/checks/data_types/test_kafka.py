@@ -54,15 +54,15 @@ def add_final_reads(run: RecordingBuilder, node: str, log: list[list[int]], bug:
     ("bug", "why"),
     [
         ("invented", "Log k1 has 99 at offset 2, but no client had sent it there."),
-        ("refused", "Log k1 has 72, but n1 had refused it."),
+        ("refused", "Log k1 has 72, but n1 had rejected it."),
         ("one offset for two", "Two messages have offset 0 in log k1: 71 and 72."),
-        ("twice", "71 is twice in log k1, at offsets 0 and 2."),
+        ("twice", "71 appears twice in log k1, at offsets 0 and 2."),
         ("skipped", "A poll from offset 0 skipped offset 0 of log k1."),
         ("backwards", "A poll of log k1 from offset 0 returned offset 1, 0."),
         ("offsets against the order", "Log k1 has a new message at offset 0, before older ones."),
         ("lost", "n2 lost the acknowledged message 72, at offset 1 of log k1."),
-        ("never committed", "Offset 7 of log k1 counts as committed, but no client had committed it."),
-        ("forgotten", "n2 forgot the committed offset 1 of log k1."),
+        ("never committed", "Offset 7 of log k1 is reported as committed, but no client had committed it."),
+        ("forgotten", "n2 lost the committed offset 1 of log k1."),
     ],
 )
 def test_each_planted_bug_is_named(bug, why):

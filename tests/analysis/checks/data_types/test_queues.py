@@ -67,7 +67,7 @@ def test_a_finding_names_the_message_and_not_its_whole_drain():
     invented = parse_queue_history("+1 +2").then("drain", result=[1, 2, 7]).check("total-queue")
     assert "received 7, which no client had sent" in invented.why
     repeated = parse_queue_history("+1 +2 +3 -1").then("drain", result=[2, 3, 2]).check("single-delivery")
-    assert repeated.why == "2 came out of the queue 2 times."
+    assert repeated.why == "2 was dequeued 2 times."
 
 
 @pytest.mark.parametrize(("text", "verdict"), [("+1 -1 -1 -", "pass"), ("+1 -1 -1 -1 -", "fail")])
@@ -99,7 +99,7 @@ def test_an_unanswered_drain_may_have_taken_all_that_was_left():
 
 def test_a_queue_that_fails_says_how_many_messages_it_lost():
     result = parse_queue_history("+1 +2 +3 -1 -").check("total-queue")
-    assert result.why == "2 of 3 acknowledged messages never came out of the queue."
+    assert result.why == "2 of 3 acknowledged messages were never dequeued."
     assert result.counts["lost"] == 2
 
 

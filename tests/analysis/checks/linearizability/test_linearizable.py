@@ -95,7 +95,7 @@ def test_values_may_name_their_register():
 )
 def test_a_history_that_needs_no_storage_is_unknown(history):
     result = _parse_history(history).check("linearizable")
-    assert (result.result, result.why.split(":")[0]) == ("unknown", "Nothing was compared")
+    assert (result.result, result.why.split(":")[0]) == ("unknown", "Nothing to check")
 
 
 def test_a_refused_write_must_stay_invisible():
@@ -132,13 +132,13 @@ def test_a_stale_read_is_explained():
             "0-10 write 1; 20- write 2; 30-40 read 2; 50-60 read 1",
             "c3 read 1 through n1, but 2 had already replaced it.",
             ["2"],
-            ["c1 wrote 2 through n1 at 0.020 s, no answer"],
+            ["c1 wrote 2 through n1 at 0.020 s, no response"],
         ),
         (
             "0-10 write 1; 20-30 write 2; 40-90 cas [2,3]; 50-60 read 1",
             "c3 read 1 through n1, but 2 had already replaced it.",
             ["2", "3"],
-            ["c1 wrote 2 through n1 at 0.030 s", "c2 replaced 2 with 3 through n1 at 0.040 s, answered later"],
+            ["c1 wrote 2 through n1 at 0.030 s", "c2 replaced 2 with 3 through n1 at 0.040 s, completed later"],
         ),
         (
             "0-10 write 1; 20-30 read null",
@@ -155,7 +155,7 @@ def test_a_stale_read_is_explained():
         # All later reads agree with the last one: the first is the stale one.
         (
             "0-20 write 1; 10-30 write 2; 40-50 read 1; 60-70 read 2; 80-90 read 2",
-            "No valid order of the operations explains this answer: c2 read 1 through n1.",
+            "No valid order of the operations explains this response: c2 read 1 through n1.",
             ["2"],
             ["c1 wrote 2 through n1 at 0.030 s"],
         ),

@@ -58,14 +58,17 @@ class RequestsToN2(RecordingBuilder):
 def test_a_silent_node_fails_and_is_named():
     result = RequestsToN2().answer_requests(at_ms=0).ignore_requests(at_ms=1000).check("answers")
     assert result.result == "fail"
-    assert result.why == 'n2 never answered 3 requests, although no fault was near. The first was "write" at 1.000 s.'
+    assert (
+        result.why
+        == 'n2 never responded to 3 requests, although no fault explains it. The first was "write" at 1.000 s.'
+    )
 
 
 def test_evidence_says_when_a_delayed_request_was_read():
     run = RequestsToN2().answer_requests(at_ms=0)
     run.log_message(1000, delay_ms=400, process="c99", dest="n2", type="write", msg_id=1)
     result = run.ignore_requests(at_ms=2000).check("answers")
-    assert result.evidence[0].text == "n2 read a write at 1.400 s"
+    assert result.evidence[0].text == "n2 received a write at 1.400 s"
 
 
 def test_later_answers_do_not_excuse_ignored_requests():
@@ -127,18 +130,18 @@ def test_the_exit_of_a_node_explains_silence(events):
 def test_malformed_answers_fail_and_the_first_is_shown():
     run = RequestsToN2().events('@5 !n1 malformed-answer why="a_read_ok_without_value"')
     result = run.check("answers")
-    assert (result.result, result.why) == ("fail", "n1 sent a malformed answer: a_read_ok_without_value.")
+    assert (result.result, result.why) == ("fail", "n1 sent a malformed response: a_read_ok_without_value.")
 
 
 def test_unreadable_lines_are_named_as_the_cause_of_silence():
     run = RequestsToN2().ignore_requests(at_ms=0).events('@5 !n2 malformed-line line={"src": why=invalid_character')
     result = run.check("answers")
-    assert (result.result, result.why) == ("fail", "n2 sent an unreadable line: invalid_character")
+    assert (result.result, result.why) == ("fail", "n2 sent an unparsable line: invalid_character")
 
 
 def test_unmatched_answers_are_named_as_the_cause_of_silence():
     run = RequestsToN2().ignore_requests(at_ms=0).events("@5 !n2 never-asked line={...} why=nobody_asked")
-    why = "n2 sent answers whose in_reply_to is not the msg_id of a request."
+    why = "n2 sent responses whose in_reply_to is not the msg_id of a request."
     result = run.check("answers")
     assert (result.result, result.why) == ("fail", why)
 
@@ -167,7 +170,7 @@ def test_an_answer_before_the_sync_fails_without_a_crash():
     assert run.check("durable-answers").result == "pass"
     result = run.events("n1 answered_early answer=write_ok").check("durable-answers")
     assert result.result == "fail"
-    assert result.why.startswith('n1 answered "write_ok" before its disk had what the request changed. Sync first')
+    assert result.why.startswith('n1 responded with "write_ok" before its changes were durable. Fsync first')
     assert "is_replicated = True" in result.why
 
 

@@ -21,11 +21,11 @@ GAVE_UP = (
     [
         (f"{EXITED} expected=true", False, ""),
         (f"{EXITED} expected=false", True, ""),
-        (f"{EXITED} expected=false", False, "n2 exited on its own at 0.700 s with status 2: 'panic'."),
+        (f"{EXITED} expected=false", False, "n2 exited unexpectedly at 0.700 s with status 2: 'panic'."),
         (
             f"{EXITED} expected=true; {RESTART_FAILED}",
             True,
-            "n2 could not start again: it exited at 0.800 s with status 1",
+            "n2 could not restart: it exited at 0.800 s with status 1",
         ),
         (f"{EXITED} expected=true; {RESTART_FAILED}; @900 !n2 ready incarnation=2", True, ""),
     ],
