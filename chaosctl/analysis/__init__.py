@@ -1,1 +1,1 @@
-"""Decides what a recording means: its history, checks, metrics and verdict. Nothing here needs a running system."""
+"""Analyzes a recording: its history, checks, metrics and verdict. Nothing here needs a running system."""

@@ -1,7 +1,7 @@
-"""Does an application keep its data right if a connection breaks, a program crashes or two requests race?
+"""Does an application keep its data consistent if a connection breaks, a program crashes or two requests race?
 
-`chaosctl explore` finds out by trying. It sends the requests of the user's scenario again and again, each time with one
-fault, and compares what they change with what they change without the fault. One such try is a *trial*.
+`chaosctl explore` finds out by fault injection. It sends the requests of the user's scenario repeatedly, each time with
+one fault, and compares what they change with what they change without the fault. One such attempt is a *trial*.
 
 This page follows a real trial (tests/applications/oracle/recorded/polled-counter-bug.jsonl.gz). The application counts
 votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both in one transaction.
@@ -12,7 +12,7 @@ votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both i
        api -> db: COMMIT (INSERT votes, UPDATE totals)
        db -> api: answer to COMMIT (INSERT votes, UPDATE totals)
 
-2. Plan (`plan/`). Those messages tell where a fault could do harm. If the answer to a commit is lost, the API cannot
+2. Plan (`plan/`). Those messages show where a fault is dangerous. If the response to a commit is lost, the API cannot
    know whether the vote was counted. So the plan has this trial, which `search/` hands to a running instance:
 
        reset at db -> api: answer to COMMIT (INSERT votes, UPDATE totals) [POST /votes/*]
@@ -27,20 +27,20 @@ votes: `POST /votes/*` inserts a row into `votes` and adds 1 to `totals`, both i
        votes, new: voter "<id>"
 
 5. Reference behavior (`reference/`). The runner has also sent the request without a fault. In these *reference runs*,
-   the total had another value each time but always rose by 1, so that step is what a trial must match. The first had:
+   the total had a new value each time but always rose by 1, so that delta is what a trial must match. The first had:
 
        totals, changed: votes +1 (1 -> 2)
        votes, new: voter "<id>"
 
-6. Oracle (`oracle/`, whose first page goes through this step in detail). No correct way to end has one vote that
+6. Oracle (`oracle/`, whose docstring goes through this step in detail). No correct outcome has one vote that
    counts twice. The file says that `totals` matters, so the trial becomes a *suspect* with this cause:
 
        POST /votes/*, doubled: totals
 
-7. Confirmation (`search/`). The search repeats one suspect of each cause on new servers. If it goes wrong again, it is
+7. Confirmation (`search/`). The search repeats one suspect of each cause on new servers. If it reproduces, it is
    a confirmed *finding*, and its fault is saved as a regression test.
 
-8. Report (`reports/`). The user reads this title, followed by the rows, the deciding statements and the usual remedy:
+8. Report (`reports/`). The user reads this title, followed by the rows, the deciding statements and the usual fix:
 
        Acknowledged work is duplicated. POST /votes/*, with status 201: totals.votes rose by 2.
        Without a fault, it rises by 1.

@@ -51,7 +51,7 @@ def _exit_on_interrupt(_signal: int, _frame: FrameType | None) -> None:
 
 
 def report_error_to_github(error: ChaosctlError) -> None:
-    """Show an error in the summary of the job too, and at its line of the file."""
+    """Show an error in the job summary too, and as an annotation on its line."""
     from chaosctl.cli.output import report_to_github  # noqa: PLC0415 - only needed here.
     from chaosctl.reports.ci.github import error_annotations  # noqa: PLC0415 - slow to import.
 
@@ -92,7 +92,7 @@ def _prepare_output() -> None:
         sys.stderr = open(STDERR_FD, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
 
     is_replaced = sys.stdout is not sys.__stdout__  # By a caller, such as a test.
-    # A console of Windows reads bytes in its code page. Only Python's own stream can give it Unicode.
+    # A Windows console reads bytes in its code page. Only Python's own stream can give it Unicode.
     is_windows_console = sys.platform == "win32" and os.isatty(STDOUT_FD)
     if sys.stdout is None or not (is_replaced or is_windows_console):
         encoding = sys.stdout.encoding if sys.stdout else "utf-8"

@@ -3,7 +3,7 @@
 - `fault`: the base class. Its kinds are in `node_faults`, `link_faults`, `partition` and `command`.
 - `schedule`: starts and ends faults, at the times from `plan` or when one of the `triggers` fires.
 - `occurrence`: one application of a fault, to the nodes that `targets` resolves. These are its `hit`.
-  `link_selection` resolves the links of a fault of messages.
+  `link_selection` resolves the links of a network fault.
 - `row`: what the recording keeps of it. `wording` has the words that the sentences of all kinds share.
 - `nodes`: combines overlapping faults on a node.
 - `control`: the interface through which faults act on a run.

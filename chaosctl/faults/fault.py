@@ -27,8 +27,8 @@ class Fault(FaultTable):
     A fault may happen several times in a run, and each time is an `Occurrence`. For each one, the schedule calls
     `choose_target`, logs the chosen target, calls `apply`, and later calls `undo`.
 
-    A fault of messages needs only `choose_target`. There it sets `occurrence.effect`, which says what happens to
-    which messages. The schedule adds that effect to the network, and removes it at the end.
+    A network fault needs only `choose_target`. There it sets `occurrence.effect`, which says what happens to which
+    messages. The schedule adds that effect to the network, and removes it at the end.
     """
 
     holds_one_task: ClassVar[bool] = False
@@ -36,11 +36,11 @@ class Fault(FaultTable):
     stops_node_as: ClassVar[Literal["", "down", "paused"]] = ""
     """The state of the targets while the fault is active, if it stops them completely. Otherwise ""."""
     hinders_node: ClassVar[bool] = False
-    """Whether the fault hinders the target nodes themselves, and not their network. They then need not answer."""
+    """Whether the fault impairs the target nodes themselves, and not their network. They then need not respond."""
     silences_node: ClassVar[bool] = False
     """Whether it can keep a node from reaching the others, so that they would replace a leader."""
     may_meet_no_traffic: ClassVar[bool] = False
-    """Whether the fault is excused if no message passes its links.
+    """Whether it is acceptable that no message crosses the fault's links.
 
     A fault without an effect usually makes the verdict `unknown`. But default plans put some kinds of fault on links
     before they know which links are used. The report then lists such a fault as not tried.
@@ -50,9 +50,9 @@ class Fault(FaultTable):
     """What a sentence calls it, as in "the delay ends". Default: its kind, followed by "fault"."""
     end_verb: ClassVar[str] = "ends"
     is_told_as_event: ClassVar[bool] = False
-    """Whether its sentence tells of one moment, as "n2 crashes" does, and not of a state that lasts."""
+    """Whether reports describe it as an instant, such as "n2 crashes", and not as an ongoing state."""
     lifeline_notes: ClassVar[LifelineNotes | None] = None
-    """What a sequence diagram notes on a target's vertical line when the fault starts and ends."""
+    """What a sequence diagram notes on a target's lifeline when the fault starts and ends."""
 
     # What it does.
 
@@ -83,7 +83,7 @@ class Fault(FaultTable):
         """End the fault."""
 
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
-        """Return a copy that repeats one occurrence exactly, with its nodes and its length. Shrinking uses this."""
+        """Return a copy that reproduces one occurrence exactly, with its nodes and its length. Shrinking uses this."""
         target = chosen_nodes(self.target, hit.targets, regions)
         return self.model_copy(update={"target": target, "duration": length if self.duration else None})
 
@@ -106,11 +106,11 @@ class Fault(FaultTable):
         return f" between {names.of(hit.targets)}"
 
     def remark(self, hit: Hit, label: str) -> str:
-        """Return what a diagram notes beside a message with this label that the fault has hit."""
+        """Return what a diagram notes beside a message with this label that the fault has affected."""
         return self.kind
 
     def targets_certain_messages(self, hit: Hit) -> bool:
-        """Return whether it hits only certain messages, which the user therefore expects to be sent."""
+        """Return whether it affects only certain messages, which the user therefore expects to be sent."""
         return False
 
     def match_table(self) -> Match | None:
@@ -118,7 +118,7 @@ class Fault(FaultTable):
         return None
 
     def message_limit(self) -> int | None:
-        """Return how many messages it is to hit, or None if it has no such limit."""
+        """Return how many messages it should affect, or None if it has no such limit."""
         match = self.match_table()
         return match.count if match else None
 
@@ -128,7 +128,7 @@ class Fault(FaultTable):
 
 
 def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[str]) -> Target | None:
-    """Return the target with which to repeat an occurrence: usually the `nodes` that it has chosen.
+    """Return the target with which to reproduce an occurrence: usually the `nodes` that it has chosen.
 
     Some targets stay as the file has `written` them. "leader" and "all" stay, because they still fit after shrinking
     has removed earlier faults. A region stays, because it stands for its clients as well as its nodes.
@@ -141,7 +141,7 @@ def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[s
 def takeover_contradictions(fault: Fault, *, silences_target: bool = True) -> Iterator[Contradiction]:
     """Yield the keys that conflict with `until = "takeover"`.
 
-    Such a fault lasts until another node leads. So it must silence the leader, and it cannot have a trigger.
+    Such a fault lasts until another node becomes leader. So it must silence the leader, and it cannot have a trigger.
     """
     if not fault.is_failover():
         return

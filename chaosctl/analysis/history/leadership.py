@@ -1,13 +1,14 @@
 """Which nodes considered themselves the leader, and when.
 
-A node leads from the event in which it says so until it steps down or its process ends. Each system has its own name
-for that event (`RunInfo.leader_event`). These are the nodes' own beliefs, so several nodes may lead at once.
+A node is the leader from the event in which it announces this until it steps down or its process exits. Each system has
+its own name for that event (`RunInfo.leader_event`). These are the nodes' own views, so there may be several leaders at
+once.
 
 Such an event is a *claim*. If n1 claims at 1 s, n2 claims at 3 s, and n1 steps down at 4 s, then `leader_changes` gives
 the claims of {}, {n1}, {n1, n2} and {n2}. `terms_of` turns these into two terms, which overlap for a second.
 
-A real program reports nothing, so chaosctl *polls* it. Each change then happened at some time since the poll before,
-and its event has the length of that time as `within_ns`.
+A real program reports nothing, so chaosctl *polls* it. Each change then happened at some time since the previous poll,
+and its event has the length of that interval as `within_ns`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -42,7 +43,7 @@ class LeaderTerm:
     start_ns: int
     end_ns: int
     is_over: bool = False
-    """False if the node still led when the run ended."""
+    """False if the node was still the leader when the run ended."""
 
     @property
     def is_empty(self) -> bool:
@@ -51,7 +52,7 @@ class LeaderTerm:
 
 
 class Overlap(NamedTuple):
-    """A time in which several nodes led. `nodes` has them in the order of their claims."""
+    """An interval in which several nodes claimed to be leader. `nodes` is in the order of their claims."""
 
     start_ns: int
     end_ns: int
@@ -59,7 +60,7 @@ class Overlap(NamedTuple):
 
 
 class LeaderFailure(NamedTuple):
-    """A fault with `until = "takeover"`, the term that it hit, and the first term of another node during it."""
+    """A fault with `until = "takeover"`, the term that it targeted, and the first term of another node during it."""
 
     fault: FaultPeriod
     old_term: LeaderTerm
@@ -67,7 +68,7 @@ class LeaderFailure(NamedTuple):
 
 
 class LeaderCount(NamedTuple):
-    """How many nodes led throughout an interval."""
+    """The number of leaders throughout an interval."""
 
     start_ns: int
     end_ns: int
@@ -75,7 +76,7 @@ class LeaderCount(NamedTuple):
 
 
 class LeaderChange(msgspec.Struct, frozen=True):
-    """The beliefs of all nodes from `time_ns` until the next change."""
+    """Each node's view of the leader, from `time_ns` until the next change."""
 
     time_ns: int
     claims: dict[str, LeaderClaim | LeaderSeen]
@@ -96,7 +97,7 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
     terms: list[LeaderTerm] = []
     open_terms: dict[str, LeaderTerm] = {}
     for before, after in pairwise(leader_changes(recording)):
-        # A claim that is gone ends a term, and a new claim begins one. A claim that stands is the same object in both.
+        # A claim that is gone ends a term, and a new claim begins one. An unchanged claim is the same object in both.
         for node, claim in before.claims.items():
             if after.claims.get(node) is not claim:
                 open_terms[node].end_ns = after.time_ns
@@ -129,10 +130,10 @@ def leader_sets_between(recording: Recording, start_ns: int, end_ns: int) -> lis
 
 
 def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
-    """Return until when a node is known to have led: the end of its term, or when it stopped answering for good.
+    """Return the last time a node was known to be leader: the end of its term, or when it went permanently silent.
 
-    chaosctl polls a real server for its role. It records LEADER_SILENT when a leader stops answering, and
-    LEADER_CONFIRMED when it answers as the leader again. A server that stays silent may have stepped down long ago.
+    chaosctl polls a real server for its role. It records LEADER_SILENT when a leader stops responding, and
+    LEADER_CONFIRMED when it responds as the leader again. A server that stays silent may have stepped down long ago.
     """
     until_ns = term.end_ns
     for row in node_events(recording, LEADER_SILENT, LEADER_CONFIRMED):
@@ -142,7 +143,7 @@ def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
 
 
 def polling_precision_ns(recording: Recording) -> int:
-    """Return how late the start of a term may have been seen at most; 0 if the nodes reported it themselves."""
+    """Return the maximum delay in observing the start of a term; 0 if the nodes reported it themselves."""
     return max(polling_delays_ns(recording).values(), default=0)
 
 
@@ -152,10 +153,11 @@ def polling_delays_ns(recording: Recording) -> dict[int, int]:
 
 
 def overlaps_of(recording: Recording, *, with_silent: bool = False, only_running: bool = False) -> list[Overlap]:
-    """Return when several nodes led, from time 0 on. `with_silent` assumes that a leader who stops answering leads.
+    """Return the intervals with several leaders, from time 0 on. `with_silent` also counts unresponsive leaders.
 
-    A polled node does not lead while it is paused, and with `only_running` no node does. An overlap does not count if
-    the polling alone can explain it: after a clean handover, the new leader may well be asked before the old one.
+    A polled node does not count as a leader while it is paused, and with `only_running` no node does. An overlap does
+    not count if the polling alone can explain it: after a clean handover, the new leader may well be polled before the
+    old one.
     """
     end_ns = end_of_run_ns(recording)
     terms = terms_of(recording)
@@ -175,11 +177,11 @@ def overlaps_of(recording: Recording, *, with_silent: bool = False, only_running
 
 
 def leader_failures(recording: Recording) -> list[LeaderFailure]:
-    """Return what became of each fault that was to last until a failover."""
+    """Return the outcome of each fault that was meant to last until a failover."""
     terms = terms_of(recording)
     failures = []
     for fault in fault_periods(recording, end_of_run_ns(recording)):
-        is_aimed_at_leader = fault.row.fault.is_failover() and not fault.row.fault.when  # A trial aims by a message.
+        is_aimed_at_leader = fault.row.fault.is_failover() and not fault.row.fault.when  # A trial targets a message.
         if is_aimed_at_leader and (old_term := leader_at(terms, fault.start_ns)):
             during = (term for term in terms if fault.start_ns < term.end_ns and term.start_ns <= fault.end_ns)
             successor = next((term for term in during if term.node != old_term.node), None)
@@ -218,7 +220,7 @@ def _without_pauses(recording: Recording, term: LeaderTerm) -> Iterator[LeaderTe
 
 
 def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderChange]:
-    """Return the standing claims of all nodes after each change."""
+    """Return the current claims of all nodes after each change."""
     info = recording.info
     claim_types: dict[str, type[LeaderClaim | LeaderSeen]] = {}
     if info.leader_event:
@@ -230,7 +232,7 @@ def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderC
     names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
 
     changes = [LeaderChange(time_ns=-END_OF_TIME, claims={})]
-    # The runner may still read a claim from a process that has ended. Such a claim does not count.
+    # The runner may still read a claim from a process that has exited. Such a claim does not count.
     ended_processes: set[tuple[str, int]] = set()  # As (node, number of restarts).
     for row in event_rows(recording, names):
         claims = changes[-1].claims
@@ -240,7 +242,7 @@ def _track_claims(recording: Recording, *, with_followers: bool) -> list[LeaderC
                 changes.append(LeaderChange(row.time, claims | {row.node: claim}))
             continue
 
-        # The node has stepped down or names no leader, or the runner reports the end of its process.
+        # The node has stepped down or names no leader, or the runner reports that its process has exited.
         if row.role == RUNNER:
             ended_processes.add((row.node, RunnerEvent.from_row(row).incarnation))
         if row.node in claims:

@@ -1,9 +1,10 @@
-"""Cuts a run into *gaps*, the times between two answers, and finds the operations that each gap has missed.
+"""Splits a run into *gaps*, the times between two successes, and finds the operations that each gap has missed.
 
-An operation is *missed* if it failed or had to wait. It belongs to the gap in which a healthy system would have
-answered it. So if answers usually take 2 ms, a write that is sent at 1 s and times out at 6 s is missed at 1.002 s.
+A valid rejection counts as a success. An operation is *missed* if it failed or had to wait. It belongs to the gap in
+which a healthy system would have responded. So if responses usually take 2 ms, a write that is sent at 1 s and times
+out at 6 s is missed at 1.002 s.
 
-    answers          |   |                 |   |
+    successes        |   |                 |   |
     missed                  x   x   x   x
     gap number     0   1          2          3   4
 """
@@ -20,7 +21,7 @@ from chaosctl.analysis.metrics.demand import Demand
 
 
 class Gap(NamedTuple):
-    """A time between two answers, in which operations were missed."""
+    """A time between two successes, in which operations were missed."""
 
     start_ns: int
     end_ns: int
@@ -31,7 +32,7 @@ class Gap(NamedTuple):
 
 
 class Gaps:
-    """The gaps between the answers to `calls`, which must be sorted by their due time."""
+    """The gaps between the successes among `calls`, which must be sorted by their due time."""
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
         self._demand = demand
@@ -67,23 +68,23 @@ class Gaps:
         return bisect_right(self._answers_ns, start_ns) < bisect_left(self._answers_ns, end_ns)
 
     def near(self, span: Span, reach: int) -> dict[int, Gap]:
-        """Return the part of `with_misses` that lies in a span, or up to `reach` answers before or after it."""
+        """Return the part of `with_misses` that lies in a span, or up to `reach` successes before or after it."""
         start_ns, end_ns = span
         first = bisect_right(self._answers_ns, start_ns) - reach
         last = bisect_left(self._answers_ns, end_ns) + reach
         return {number: self.with_misses[number] for number in range(first, last + 1) if number in self.with_misses}
 
     def _is_missed(self, call: Call, expected_ns: int, number: int) -> bool:
-        """Return whether an operation failed or had to wait in the gap in which its answer was expected."""
+        """Return whether an operation failed or had to wait in the gap in which its response was expected."""
         since_ns, until_ns = self._spans[number]
-        if max(since_ns, expected_ns) >= until_ns:  # The run ended before the answer was due.
+        if max(since_ns, expected_ns) >= until_ns:  # The run ended before the response was due.
             return False
         if not call.is_answered:
             return True
         if call.ended_ns <= expected_ns:
             return False
 
-        # In a slow system, an outage may be over before any answer is slow enough to count as affected. So an
-        # operation has also waited if no client got an answer until twice its usual latency had passed.
+        # In a slow system, an outage may be over before any response is slow enough to count as affected. So an
+        # operation has also waited if no request succeeded until twice its usual latency had passed.
         has_waited = expected_ns + self._demand.usual_latencies.latency_ns(call) < until_ns <= call.ended_ns
         return has_waited or self._demand.is_affected(call)

@@ -1,16 +1,16 @@
 """What clients can know about an outage: its likely start and end, between a lower and an upper bound.
 
-    answers              |   |                        |   |
+    successes            |   |                        |   |
     missed operations           x    x   x    x
     at_least                    [-------------]
     start_ns to end_ns          [---------------------]
     at_most                  [------------------------]
 
-Clients see the system only when they ask. A failure proves only that the system was down when the operation was sent,
-because the client chose how long to wait. So the bounds depend on the rate, and not on the timeout.
+Clients observe the system only when they send a request. A failure proves only that the system was down when the
+operation was sent, because the client chose how long to wait. So the bounds depend on the rate, and not on the timeout.
 
-Even if nothing proves an outage, a short one may hide between two answers. Its estimate has a length of 0, and only the
-upper bound says something: "down for under 0.16 s".
+Even if nothing proves an outage, a short one may hide between two successes. Its estimate has a length of 0, and only
+the upper bound is informative: "down for under 0.16 s".
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -26,10 +26,10 @@ MIN_NOTABLE_NS = 50 * NS_PER_MS
 
 
 class OutageEstimate(NamedTuple):
-    """When some clients were not served, as far as their operations show."""
+    """When the system was unavailable to some clients, as far as their operations show."""
 
     at_most: Span
-    """The upper bound, such as the whole time between two answers."""
+    """The upper bound, such as the whole time between two successes."""
     at_least: Span
     """The lower bound: the time for which operations prove that the system was down."""
     start_ns: int
@@ -37,7 +37,7 @@ class OutageEstimate(NamedTuple):
     missed: Sequence[Call] = ()
     """The operations that failed or had to wait, in the order in which they were due."""
     f: str = ""
-    """The kind of operation that was missed, such as "write", if other kinds got answers meanwhile. Otherwise ""."""
+    """The kind of operation that was missed, such as "write", if other kinds succeeded meanwhile. Otherwise ""."""
     is_open: bool = False
     """Whether the outage lasted until the load ended."""
     cause_ns: int = END_OF_TIME

@@ -1,4 +1,4 @@
-"""Why operations were not served: each one that `availability` counts against a system has exactly one reason.
+"""Why operations failed: each one that `availability` counts against a system has exactly one reason.
 
     142  timer            request_timeout, 0.4 s, a default
      12  refused          "no leader is known here"
@@ -7,8 +7,8 @@
 The reasons are read from the history, and never guessed. An error names the timer that caused it, because the node
 that gave up has put it there (`messages.TimerSetting`).
 
-The texts of errors are untrusted, and may all differ. So texts that differ only in their numbers count as one reason,
-and if that still leaves too many, the rare ones are merged.
+Error messages are untrusted, and may all differ. So messages that differ only in their numbers count as one reason, and
+if that still leaves too many, the rare ones are merged.
 """
 
 import re
@@ -34,32 +34,32 @@ MAX_DISTINCT_ERRORS = 8
 MAX_TEXT_CHARS = 200
 
 NUMBER = re.compile(r"(?<!status )(?<!\d)\d+")
-"""Matches a number in the text of an error, as in the name of a key or a node.
+"""Matches a number in an error message, as in the name of a key or a node.
 
 An HTTP status does not match, because different statuses are different reasons.
 """
 
 Kind = Literal[
     "timer",  # A timer of the pattern expired.
-    "client-timeout",  # The client got no answer in time.
+    "client-timeout",  # The client got no response in time.
     "no-connection",
     "connection-broken",
     "not-sent",
     "refused",  # An error said that the operation had no effect.
-    "error",  # An error left open whether the operation had an effect.
-    "after-fault",  # The answer came in time, but had to wait for the end of the fault.
+    "error",  # An error left the outcome indeterminate.
+    "after-fault",  # The response came in time, but had to wait for the end of the fault.
 ]
 
 
 class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The operations that were not served for one reason."""
+    """The operations that failed for the same reason."""
 
     kind: Kind
     operations: int
     share: float
-    """The availability that they cost. Without a rate, this is a share of the clients' time."""
+    """The availability that they cost. In a closed loop, this is a fraction of the clients' time."""
     text: str = ""
-    """The most frequent text of their errors, or why they were not sent."""
+    """Their most frequent error message, or why they were not sent."""
     has_other_texts: bool = False
     seconds: float | None = None
     """How long a node or the client waited before it gave up."""
@@ -74,7 +74,7 @@ class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_un
 def unserved_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Span] = ()) -> list[UnservedReason]:
     """Return the reasons in a phase, the most costly first. Their shares and its availability add up to 1.
 
-    With `outside`, which has merged spans, the operations that were in flight during one of them are left out.
+    With `outside`, which has merged spans, the operations that were in flight during one of them are excluded.
     """
     selection = Slice(phase)
     samples = demand_of(recording).by_slice.get(selection, [])
@@ -157,7 +157,7 @@ def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) ->
 
 
 def _text_of(call: Call) -> str:
-    """Return the text of an error, or its name if it has none."""
+    """Return the message of an error, or its name if it has none."""
     name_and_text = call.last.error or []
     for part in reversed(name_and_text):
         if part:

@@ -4,7 +4,7 @@ Three things go into the verdict: the results of the checks, the thresholds on m
 whether the run tested anything. The worst of them wins: `fail` outranks `unknown`, and `unknown` outranks `pass`.
 Each reason why the run may have tested nothing is a *gap*, and counts as `unknown`.
 
-The exit code compares the verdict with what the experiment expects. An experiment with a planted bug expects `fail`,
+The exit code compares the verdict with what the experiment expects. An experiment with a deliberate bug expects `fail`,
 and is as expected if every check that it names in `expect.violates` has failed.
 """
 
@@ -34,7 +34,7 @@ def judge(
 ) -> VerdictDocument:
     """Return the verdict on a recording, and whether it is what the experiment expects.
 
-    Checks that `expect` names are judged whether `check_names` has them or not.
+    Checks that `expect` names are evaluated whether `check_names` has them or not.
     """
     grounds = _collect_grounds(recording, expect, check_names, metrics)
     checks, thresholds, gaps = grounds
@@ -79,14 +79,14 @@ def _collect_grounds(
 
     if is_stopped:
         checks = {name: _of_stopped_run(check, must_fail=name in expect.violates) for name, check in checks.items()}
-        # A threshold is about the whole run, whose rest could have met or missed it.
+        # A threshold applies to the whole run, and the remainder could have changed its result.
         thresholds = [_undecided(each, ENDED_EARLY) for each in thresholds]
     elif recording.info.load.default_rate and any(gap.cause == OVERLOADED for gap in gaps):
         thresholds = [_undecided(each, "The default rate has overloaded the system.") for each in thresholds]
 
     if not checks and not thresholds:
         gaps = [CoverageGap("nothing-checked", "Nothing was checked.", "Name checks or thresholds in [expect]."), *gaps]
-    # A planted bug may need exact timing, so its absence on a busy machine is unknown, and no regression.
+    # A deliberate bug may need exact timing, so its absence on a busy machine is unknown, not a regression.
     misses_expected_bug = expect.verdict == "fail" and all(each.result is Verdict.PASS for each in checks.values())
     if misses_expected_bug and (busy := describe_disturbance(recording, with_short_delays=True)):
         gaps.append(CoverageGap(BUSY_MACHINE, busy))
@@ -120,7 +120,7 @@ def _undecided(threshold: ThresholdResult, why: str) -> ThresholdResult:
 
 
 def exit_code_for(verdict: Verdict, expected: Verdict) -> ExitCode:
-    """Return the exit code of a run with this verdict. An unexpected `unknown` is no regression."""
+    """Return the exit code of a run with this verdict. An unexpected `unknown` is not a regression."""
     if verdict is expected:
         return ExitCode.PASSED
     return ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
@@ -140,7 +140,7 @@ def _compare_with_expectation(
     # A failure is expected: some check must have failed, and so must each one that the experiment names.
     failed = with_result(Verdict.FAIL, checks)
     if not failed:
-        # A missed threshold also makes the verdict `fail`, but it is not the failure that the experiment expects.
+        # A failed threshold also makes the verdict `fail`, but it is not the failure that the experiment expects.
         exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
         return exit_code, VerdictReason("A failure was expected.")
     if wrongly_passed := with_result(Verdict.PASS, expect.violates):
