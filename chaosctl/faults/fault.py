@@ -32,7 +32,7 @@ class Fault(FaultTable):
     """
 
     holds_one_task: ClassVar[bool] = False
-    """Whether it holds only the task at the point of its trigger. It can then hit other tasks while it is active."""
+    """Whether it blocks only the task at its trigger's point. It can then affect other tasks while it is active."""
     stops_node_as: ClassVar[Literal["", "down", "paused"]] = ""
     """The state of the targets while the fault is active, if it stops them completely. Otherwise ""."""
     hinders_node: ClassVar[bool] = False
@@ -61,7 +61,7 @@ class Fault(FaultTable):
         return None
 
     def added_latency_s(self) -> float:
-        """Return how long a message or a sync typically waits. It is infinite unless the fault only slows them down."""
+        """Return the typical delay of a message or an fsync. It is infinite unless the fault only slows them down."""
         return inf
 
     def awaited_messages(self) -> set[str]:

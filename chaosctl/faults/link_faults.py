@@ -1,13 +1,13 @@
-"""Faults of messages: delay, loss, duplicate, reorder, reset, half-open, status and bandwidth.
+"""Network faults: delay, loss, duplicate, reorder, reset, half-open, status and bandwidth.
 
-Each time that a fault strikes, `LinkFault.choose_target` builds an `Effect` that selects its messages
+Each time that a fault is injected, `LinkFault.choose_target` builds an `Effect` that selects its messages
 (link_selection.py). The kind's `impose` then sets the fields that say what happens to them.
 
 In a built-in pattern, the key `message` names a type of message. A user's own services exchange bytes over TCP, so
 there it names a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)". Only delay, reset,
 half-open and status can pick such a message out of its stream (`can_hit_one_message`).
 
-Such a message passes the model of the network twice, so the filter of an effect can be called in two ways:
+Such a message passes the network model twice, so the filter of an effect can be called in two ways:
 
     effect.matches("api", "db", "COMMIT")    for the labelled message, only if the effect `selects_by_label`
     effect.matches("api", "db", TCP_DATA)    for the bytes that carry it
@@ -62,7 +62,7 @@ A program whose connection pool is empty sends no more messages, so the burst mi
 
 
 class LinkFault(Fault):
-    """A fault of messages: to and from `target`, or sent by `from` to `to`. `match` selects single messages.
+    """A network fault on messages to and from `target`, or sent by `from` to `to`. `match` selects single messages.
 
     It ends after `duration`, or at the trigger `until`.
     """
@@ -113,7 +113,7 @@ class LinkFault(Fault):
                 return True
         return False
 
-    # What loading a file asks.
+    # Validation when a file is loaded.
 
     def contradictions(self) -> Iterator[Contradiction]:
         yield from super().contradictions()
@@ -140,7 +140,7 @@ class LinkFault(Fault):
             check_when(scope, self.until, (*path, "until"))
 
     def holds_messages(self) -> bool:
-        """Return whether it keeps the messages on its links back until it ends."""
+        """Return whether it holds the messages on its links until it ends."""
         return False
 
     def target_kinds(self) -> tuple[TargetKind, ...]:
@@ -157,7 +157,7 @@ class LinkFault(Fault):
     def selects_only_its_trigger(self) -> bool:
         """Return whether the fault affects only the message that fires its trigger.
 
-        For example, a reset with nothing but `when = { message = "COMMIT" }` hits that one commit. If the fault also
+        For example, a reset with nothing but `when = { message = "COMMIT" }` affects that one commit. If the fault also
         selects messages or has a duration, the trigger merely starts it.
         """
         if not self.can_hit_one_message or self.when is None or not self.when.message:
@@ -245,7 +245,7 @@ class LinkFault(Fault):
         return ""
 
     def share(self) -> float:
-        """Return the share of the selected messages that it affects."""
+        """Return the fraction of the selected messages that it affects."""
         return 1.0
 
     def link_phrase(self, hit: Hit, names: Names) -> str:
@@ -490,7 +490,7 @@ class Reset(LinkFault):
         effect.reset = self.probability
         if self.burst is not None:
             _widen_to_burst(effect, self.burst)
-        # A message comes by twice, as a label and as bytes. Only one of the two may reset its connection.
+        # A message is seen twice, as a label and as bytes. Only one of the two may reset its connection.
         effect.matches = _only_labels(effect.matches) if effect.selects_by_label else _only_bytes(effect.matches)
 
     def share(self) -> float:

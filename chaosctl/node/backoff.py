@@ -1,15 +1,15 @@
-"""How long a node waits before it sends an unanswered message again: exponential backoff with jitter.
+"""How long a node waits before it retransmits a message that got no response: exponential backoff with jitter.
 
-A node cannot tell a lost message from one that waits in the queue of an overloaded node. If it repeated each message at
-a fixed interval, the copies would keep that queue full long after the overload has ended. So the waits double:
+A node cannot tell a lost message from one that waits in the queue of an overloaded node. If it resent each message at a
+fixed interval, the duplicates would keep that queue full long after the overload has ended. So the waits double:
 
     retry = 50 ms    wait 50 ms, send, wait 100 ms, send, wait 200 ms, send, wait 400 ms, send, wait 400 ms, ...
 
-They stop growing at some point, because the last wait of an outage delays the recovery. All but the first vary at
-random, so that messages which failed together are not repeated together. This follows gRPC's connection backoff.
+They are capped, because the last wait of an outage delays the recovery. All but the first have jitter, so that messages
+which failed together are not retried together. This follows gRPC's connection backoff.
 
-A heartbeat or the renewal of a lease must not back off, because its receiver takes silence for a failure. Nor do
-such messages add to an overload, because their number depends only on the number of peers.
+A heartbeat or a lease renewal must not back off, because its receiver treats silence as a failure. Nor do such messages
+add to an overload, because their number depends only on the number of peers.
 """
 
 from typing import Any
@@ -18,11 +18,11 @@ from chaosctl.node.messages import Message, RpcError, TimerSetting
 from chaosctl.node.role import MAX_BACKOFF_FACTOR, MessageT, Role
 
 JITTER = 0.2
-"""The share by which a wait may be shorter or longer."""
+"""The fraction by which a wait may be shorter or longer."""
 
 
 class Backoff:
-    """The waits between the tries of one message.
+    """The delays between the attempts to send one message.
 
     `option` names the role's option, of the type `Retry`, that gives the first wait. With `earlier_waits`, the backoff
     starts as if that many waits had already passed.
@@ -32,21 +32,21 @@ class Backoff:
         self._role = role
         self._option = option
         self._factor: int = min(2**earlier_waits, role.max_backoff_factor)
-        self._remaining = 0.0  # How many seconds of the current wait are left. 0 if no wait is under way.
+        self._remaining = 0.0  # How many seconds of the current wait are left. 0 if no wait is in progress.
 
     def next_wait(self) -> float:
-        """Return for how many seconds to wait for the answer to this try."""
+        """Return for how many seconds to wait for the response to this attempt."""
         jitter = self._role.random.uniform(1 - JITTER, 1 + JITTER) if self._factor > 1 else 1
         wait = self._role.timer(self._option, self._factor * jitter).seconds
         self._factor = min(2 * self._factor, self._role.max_backoff_factor)
         return wait
 
     async def sleep(self) -> None:
-        """Sleep until the next try."""
+        """Sleep until the next attempt."""
         await self._role.sleep(self.next_wait())
 
     async def sleep_before(self, deadline: float) -> bool:
-        """Sleep until the next try or until `deadline`, whichever comes first. Return whether there is time to try.
+        """Sleep until the next attempt, but not past `deadline`. Return whether there is still time to retry.
 
         `deadline` is a time on the role's clock.
         """
@@ -56,7 +56,7 @@ class Backoff:
         return wait < remaining and self._role.now() < deadline  # A paused node wakes up late.
 
     async def rpc(self, dest: str, body: Message, answer: type[MessageT]) -> MessageT:
-        """Try a request once, with the next wait as its timeout. Raises RpcError as `Role.rpc` does.
+        """Send a request once, with the next wait as its timeout. Raises RpcError as `Role.rpc` does.
 
         If an error comes back before the timeout, the wait has not been used up. The next call then sleeps first,
         because an immediate retry would add to the other node's load.
@@ -72,10 +72,10 @@ class Backoff:
             raise
 
     def is_due(self, elapsed: float) -> bool:
-        """Return whether to send again now, for a role that looks at all its unanswered messages at intervals.
+        """Return whether to retransmit now, for a role that periodically scans its unacknowledged messages.
 
-        `elapsed` is that interval in seconds, and the first call comes after the first try. With calls every 50 ms and
-        waits of 50 ms, 100 ms and 200 ms, the first, third and seventh call return True.
+        `elapsed` is that interval in seconds, and the first call comes after the first attempt. With calls every 50 ms
+        and waits of 50 ms, 100 ms and 200 ms, the first, third and seventh call return True.
         """
         if not self._remaining:
             self._remaining = self.next_wait()
@@ -87,5 +87,5 @@ class Backoff:
 
 
 def longest_wait_s(first_s: float) -> float:
-    """Return the longest time between two tries, for a backoff whose first wait is `first_s`."""
+    """Return the longest time between two attempts, for a backoff whose first wait is `first_s`."""
     return first_s * MAX_BACKOFF_FACTOR * (1 + JITTER)

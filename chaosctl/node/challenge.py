@@ -27,8 +27,8 @@ class Played(NamedTuple):
     final_tables: TablesByName
     """The data that the nodes will have once all faults have healed.
 
-    It tells lost data from data that is still on its way. It is filled in only if the game would fail, so that a game
-    which passes never reports lost data.
+    It distinguishes lost data from data that is still in flight. It is filled in only if the game would fail, so that a
+    game which passes never reports lost data.
     """
     damage: Sequence[Any] = ()
     """Each `Damage` that the report would state if the player finished now, with `amount`, `unit` and `effect`."""
@@ -57,7 +57,8 @@ class CardLine(NamedTuple):
 class Challenge(NamedTuple):
     """A task for the player.
 
-    `goal` says in one sentence what to achieve, and `hint` says how. `is_met` returns a true value once it is achieved.
+    `goal` says in one sentence what to achieve, and `hint` says how. `is_met` returns a truthy value once it is
+    achieved.
     """
 
     goal: str
@@ -77,4 +78,4 @@ class Remedy(NamedTuple):
     messages: Mapping[str, str] = {}
     """Maps types of messages to their counterparts in the other design, for the moves that wait for a message."""
     automates: Sequence[str] = ()
-    """The commands of an operator that the other design makes needless. They are left out of the replay."""
+    """The operator commands that the other design makes unnecessary. The replay skips them."""

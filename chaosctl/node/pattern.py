@@ -32,10 +32,10 @@ Timeout = Annotated[float, msgspec.Meta(gt=0, title="timeout", extra={"unit": "s
 """How long a node waits for another one. It must be longer than a round trip."""
 
 Retry = Annotated[float, msgspec.Meta(gt=0, title="retry", extra={"unit": "seconds"})]
-"""A Timeout after which a node sends a message again. It is the first wait of a `Backoff`; later waits are longer."""
+"""A Timeout after which a node retransmits a message. It is the first wait of a `Backoff`; later waits are longer."""
 
 RequestTimeout = Annotated[float, msgspec.Meta(gt=0, title="request timeout", extra={"unit": "seconds"})]
-"""Time until a node gives up a client's request.
+"""Time until a node times out a client's request.
 
 Choose the default for clients that wait 1 s. If clients have another timeout, chaosctl scales the default with it.
 """
@@ -47,19 +47,19 @@ A node that gave up much earlier than its client would fail requests that could 
 """
 
 Interval = Annotated[float, msgspec.Meta(gt=0, title="interval", extra={"unit": "seconds"})]
-"""Time until a node does something again, such as a heartbeat. Unlike a timeout, it may be below a round trip."""
+"""The period of a recurring action, such as a heartbeat. Unlike a timeout, it may be below a round trip."""
 
 Pause = Annotated[float, msgspec.Meta(ge=0, title="pause", extra={"unit": "seconds"})]
 """An Interval that may be zero."""
 
 Rate = Annotated[float, msgspec.Meta(ge=0, lt=1)]
-"""How far a clock's rate may be from true time: 0.1 allows a clock to run 10 % fast or slow."""
+"""The maximum clock drift: 0.1 allows a clock to run 10 % fast or slow."""
 
 Placement = dict[str, list[str]]
 """Role name to the nodes that host it, in the order of the node list."""
 
 Invariant = Callable[[Mapping[str, Any]], bool]
-"""A function that returns whether a rule holds for the present state of the nodes.
+"""A function that returns whether a property holds for the current state of the nodes.
 
 Its argument has the `Role.variables` of each node that has variables, and is read as in `nodes["n1"].term`.
 """
@@ -71,14 +71,14 @@ BrokerKind = Literal["embedded", "redis"]
 """How messages get from producer to consumer: directly, or through Redis Streams."""
 
 BrokerSync = Literal["default", "everysec", "always"]
-"""When Redis has messages on disk: at its next snapshot, with an fsync per second, or before each acknowledgement."""
+"""When Redis persists messages: at its next snapshot, with an fsync per second, or before each acknowledgement."""
 
 Tolerated = Literal[
     "crash-minority",  # At most a minority of the nodes is down or still recovering.
-    "crash-all",  # Any nodes crash, also all at once. They keep what they have synced.
+    "crash-all",  # Any nodes crash, also all at once. They keep what they have fsynced.
     "partition",
     "loss",
-    "delay",  # Messages between nodes are late, and overtake each other unless links are ordered.
+    "delay",  # Messages between nodes are delayed, and reordered unless links are ordered.
     "duplicate",
     "duplicate-request",  # A client's request arrives twice.
     "pause",
@@ -157,7 +157,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     def extra_recovery_s(self) -> float:
         """Return by how many seconds options such as `tries` may prolong a recovery.
 
-        Leave out the options that are durations, because chaosctl allows for them by itself.
+        Exclude the options that are durations, because chaosctl already accounts for them.
         """
         return 0.0
 
@@ -219,11 +219,11 @@ class Pattern:
     stepped_down_event: str | None = None
     """The event by which a leader reports that it has stepped down."""
     first_node_is_leader: bool = False
-    """Whether the first node always has the primary copy. A write that only other nodes lack is then not lost."""
+    """Whether the first node is always the primary. A write that only other nodes lack is then not lost."""
     failover_group: Callable[[Mapping[str, Sequence[str]]], Sequence[str]] | None = None
     """Computes the leader and its standbys from the placement. Required for faults that target `standby`."""
     target_words: Mapping[str, str] = field(default_factory=dict)
-    """Further words that a fault may use as its `target`, each with its meaning: `{"primary": "leader"}`."""
+    """Aliases that a fault may use as its `target`, each with its meaning: `{"primary": "leader"}`."""
     election_messages: tuple[str, ...] = ()
     """Message types that are used only for elections. A metric counts them."""
     quorum: Callable[[int], int] | None = None
@@ -236,7 +236,7 @@ class Pattern:
     changes_members: bool = False
     """Whether an operator can change the members during a run.
 
-    If so, the members obey the commands `add` and `remove` with the argument `node`, and report each change with the
+    If so, the members accept the commands `add` and `remove` with the argument `node`, and report each change with the
     event `members_committed`. The option `spares` lists the nodes of `quorum_role` that are not members at first.
     """
     operator_messages: tuple[str, ...] = ()
@@ -251,7 +251,7 @@ class Pattern:
     the line "in-doubt-time  2.1 s with rows locked".
     """
     vulnerable_step: VulnerableStep | None = None
-    """Where a fault must hit a transaction to show the `price`. If a fault misses it, reports say how to aim."""
+    """The step at which a fault exposes the cost in `price`. If a fault misses it, reports say how to target it."""
     work_fields: tuple[str, ...] = ("gid",)
     """The fields of messages and events that hold the ID of a transaction or a task.
 
@@ -262,7 +262,7 @@ class Pattern:
     key_steps: Mapping[type[Message] | type[Event], str | Mapping[str, str]] = field(default_factory=dict)
     """The few messages and events that the first screen of a run draws, each with about 50 characters that explain it.
 
-    A text can include fields of its message or event: `{Accept: "accept ballot {ballot}"}`. For an event, or an answer
+    A text can include fields of its message or event: `{Accept: "accept ballot {ballot}"}`. For an event, or a response
     to a client, the report puts the name of the node before the text. A broken variant has no key steps, because its
     bug may make a text untrue.
 
@@ -284,7 +284,7 @@ class Pattern:
     client_card: Callable[[Played], Iterable[CardLine]] | None = None
     """Returns the lines of the clients' card, which compares what clients were told with the data of the nodes."""
     remedies: Mapping[str, Remedy] = field(default_factory=dict)
-    """Other designs on which the player can repeat the moves of a game, by label.
+    """Other designs on which the player can replay the moves of a game, by label.
 
     An example is `{"with a hot standby": Remedy(["system.options.standby=hot"])}`.
     """
@@ -292,25 +292,25 @@ class Pattern:
     # How it is tested.
 
     grace: float = 2.0
-    """Seconds after the last fault within which the system must serve again."""
+    """Seconds after the last fault within which the system must recover."""
     settle: float | None = None
-    """Seconds without requests that replicas and messages in transit need before clients read the final state.
+    """Seconds without requests that replicas and messages in flight need before clients read the final state.
 
-    For a built-in pattern, None means that it needs no such time. For a pattern in a file of the user, None means its
-    `grace` or the settle time of the workload, whichever is longer.
+    For a built-in pattern, None means that it needs no such time. For a user-defined pattern, None means its `grace` or
+    the settle time of the workload, whichever is longer.
     """
     broken: Mapping[str, type[Role]] = field(default_factory=dict)
-    """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
+    """Broken variants: name to a role class with one deliberate bug (see Role.violates)."""
     states: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The allowed state changes of a transaction or message: for each event, those that may follow on that node."""
+    """Valid state transitions of a transaction or message: for each event, those that may follow on that node."""
     invariants: tuple[Invariant, ...] = ()
-    """Rules that must hold after every step of a node. Each is a check: `def one_leader` is called "one-leader"."""
+    """Properties that must hold after every node step. Each is a check: `def one_leader` is called "one-leader"."""
     tolerates: tuple[Tolerated, ...] = DEFAULT_TOLERATED
     """The faults under which the pattern claims to pass its checks. `explore` injects no other faults."""
     ordered_links: bool = False
-    """Whether it relies on links that keep their order, as chain replication does. This sets `network.ordered`."""
+    """Whether it relies on FIFO links, as chain replication does. This sets `network.ordered`."""
     swarm: Mapping[str, Sequence[Any]] = field(default_factory=dict)
-    """Values that `explore` tries for keys that the file leaves open: `{"system.options.batch": [1, 200]}`."""
+    """Values that `explore` tries for keys that the file leaves unset: `{"system.options.batch": [1, 200]}`."""
 
     def __post_init__(self) -> None:
         if unknown := [name for name in self.tolerates if name not in get_args(Tolerated)]:
@@ -329,7 +329,7 @@ class Pattern:
         return database_options.backends(placement[self.database_role])
 
     def broker(self, options: Mapping[str, Any]) -> BrokerSync | None:
-        """Return the sync policy of the message broker, or None if the options use no broker."""
+        """Return the fsync policy of the message broker, or None if the options use no broker."""
         if options.get("broker", "embedded") == "embedded":
             return None
         sync: BrokerSync = options.get("broker_sync", "default")
@@ -394,10 +394,10 @@ class Pattern:
 
 
 class AlwaysAnswering(dict[str, type[Role]]):
-    """A dict of roles that are declared to answer every request, which not every correct protocol does.
+    """A dict of roles that are declared to respond to every request, which not every correct protocol does.
 
-    The check `progress` then demands two more things. Every node must serve clients, even a follower. And a running
-    node must answer or refuse each request, even in a partition.
+    The check `progress` then requires two more things. Every node must serve clients, even a follower. And a running
+    node must respond to each request, if only with a rejection, even in a partition.
 
     The declaration covers only these classes and their broken variants. A pattern that replaces a role, as in
     `{**roles, "store": Other}`, gets a plain dict, and so does not inherit the declaration.

@@ -1,16 +1,16 @@
 """The API that patterns are written against: `Role`, and its store, database and message broker.
 
     class Counter(Role):
-        async def start(self) -> None:                      # Once per start of the node: read what the disk kept.
+        async def start(self) -> None:                      # Once per start of the node: load the durable state.
             self.count = self.store.get("count", int, 0)
 
         async def on_add(self, add: Add) -> None:           # One handler per type of message.
             self.count += add.delta
             self.store.put("count", self.count)
-            await self.store.sync()                         # Before the answer: a crash loses what is not synced.
+            await self.store.sync()                         # Fsync before responding, or a crash loses the write.
             await self.reply(add, AddOk())
 
-Handlers run at the same time: after an `await`, another one may have changed the role's state.
+Handlers run concurrently: after an `await`, another one may have changed the role's state.
 
 The *store* is a role's private key-value storage. Only the patterns about transactions and messaging also need the
 `Database` and the `MessageBroker`.
@@ -64,12 +64,12 @@ class Role(Generic[OptionsT_co]):
     """
 
     is_replicated: ClassVar[bool] = False
-    """Whether other nodes hold all that this role writes, so that it may reply before its own fsync.
+    """Whether other nodes replicate everything that this role writes, so that it may reply before its own fsync.
 
     For any other role, the node reports such an early reply to the checks.
     """
     operator_commands: ClassVar[Mapping[str, Mapping[str, tuple[str, ...]]]] = {}
-    """The commands that `on_operator` obeys, as `{command: {argument: valid values}}`.
+    """The commands that `on_operator` accepts, as `{command: {argument: valid values}}`.
 
     An empty tuple allows any value. In `{"promote": {}, "move": {"to": ()}}`, `promote` takes no argument, and `move`
     takes `to` with any value. An experiment with any other command or argument is rejected.
@@ -93,12 +93,12 @@ class Role(Generic[OptionsT_co]):
 
     @property
     def random(self) -> Random:
-        """A generator that depends on the run's seed, the node and the number of its restarts."""
+        """A random number generator seeded from the run's seed, the node and the number of its restarts."""
         return self._calls.random
 
     @property
     def max_backoff_factor(self) -> int:
-        """By how much the waits of a `Backoff` may grow."""
+        """The maximum factor by which the delays of a `Backoff` may grow."""
         return self._calls.max_backoff_factor
 
     async def start(self) -> None:
@@ -140,7 +140,7 @@ class Role(Generic[OptionsT_co]):
         return TimerSetting(option, times * getattr(self.options, option))
 
     def sleep(self, seconds: float) -> Coroutine[Any, Any, None]:
-        """Wait, by this node's own clock."""
+        """Sleep for `seconds` on this node's own clock."""
         return self._calls.sleep(seconds)
 
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
@@ -151,7 +151,7 @@ class Role(Generic[OptionsT_co]):
         return self._calls.timeout(seconds)
 
     def lock(self) -> Lock:
-        """Return a new lock. `async with lock:` lets one task of this node in at a time, in the order of arrival."""
+        """Return a new mutex for the tasks of this node. `async with lock:` acquires it, in FIFO order."""
         return Lock(self._calls.wait_queue())
 
     def signal(self) -> Signal:
@@ -159,21 +159,21 @@ class Role(Generic[OptionsT_co]):
         return Signal(self._calls.wait_queue())
 
     def now(self) -> float:
-        """Return the time in seconds on this node's clock, which may be wrong."""
+        """Return the time in seconds on this node's clock, which may be skewed."""
         return self._calls.now()
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
         """Report an event to the checks and metrics.
 
         Pass `durable=True` for an event that describes a write, such as "accepted". The node stores it with the next
-        sync and sends it afterwards, so the checks see the event exactly if the write reached the disk.
+        fsync and sends it afterwards, so the checks see the event if and only if the write reached the disk.
 
         An event that no check or metric reads needs no class: `self.emit("resent", to="n2")`.
         """
         self._calls.emit(event, durable=durable, **fields)
 
     def spawn(self, task: Callable[[*Arguments], Awaitable[None]], *arguments: *Arguments) -> None:
-        """Run `task(*arguments)` in the background until it returns or the node stops. An exception ends the node."""
+        """Run `task(*arguments)` in the background until it returns or the node stops. If it raises, the node exits."""
         # Users of asyncio tend to pass a coroutine. Raise here, where the traceback still has the caller's line.
         if isinstance(task, Coroutine):
             task.close()  # Or Python would also warn that it was never awaited.
@@ -197,7 +197,7 @@ class Store(Protocol):
         """Return the entries whose keys start with `prefix`, sorted by key and decoded as `kind`."""
 
     async def sync(self, point: str = "sync") -> None:
-        """Wait until all earlier writes are on disk, including those of other handlers.
+        """Wait until all earlier writes are fsynced, including those of other handlers.
 
         `point` names this call, so that an experiment can inject a fault just before or after it.
         """
@@ -274,7 +274,7 @@ class MessageBroker(Protocol):
         """
 
     def subscribe(self, queue: str, kind: type[MessageT], take: Callable[[MessageT], Awaitable[bool]]) -> None:
-        """Pass the messages of a queue to `take` one at a time, repeating each until `take` returns True.
+        """Pass the messages of a queue to `take` one at a time, redelivering each until `take` returns True.
 
         With the embedded broker this does nothing: messages arrive at their ordinary handler.
         """

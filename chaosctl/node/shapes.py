@@ -23,8 +23,8 @@ class Shape(msgspec.Struct, frozen=True):
 class StoredShape(Shape, frozen=True):
     """A shape for the data that a role has stored under `key`.
 
-    A stored value is decoded as `kind` and passed to `text`, which returns what to show, or None to leave the value
-    out. A game calls `text` again only when the store has changed.
+    A stored value is decoded as `kind` and passed to `text`, which returns what to show, or None to hide the value. A
+    game calls `text` again only when the store has changed.
     """
 
     key: str

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from chaosctl.node.pattern import Pattern
 
 GROUPS = ("elections", "consensus", "transactions", "replication", "composite")
-"""The folders of this package, in the order in which `chaosctl list` shows them."""
+"""The subpackages, in the order in which `chaosctl list` shows them."""
 
 PATTERNS: dict[str, str] = {
     "single": "chaosctl.patterns.replication.single:SINGLE",
@@ -41,7 +41,7 @@ PATTERNS: dict[str, str] = {
 
 
 def load_pattern(name: str) -> "Pattern":
-    """Return a built-in pattern, or the one in a file of the user. Raises BadInput if that file is invalid."""
+    """Return a built-in pattern, or the one in a user's file. Raises BadInput if that file is invalid."""
     from chaosctl.node.pattern import Pattern  # noqa: PLC0415 - slow to import.
 
     if not is_user_file(name):

@@ -1,14 +1,14 @@
 """`chaosctl play`: break a cluster by hand in the browser, and keep what you did as an experiment.
 
-A *game* is an experiment whose faults are the player's *moves*, so it is run and judged like any other experiment. Each
-move changes the experiment file. The run of that file records *rows*, which are its operations, events, faults and
+A *game* is an experiment whose faults are the player's *moves*, so it is run and checked like any other experiment.
+Each move changes the experiment file. The run of that file records *rows*, which are its operations, events, faults and
 messages. From those rows we compute the *picture* that the page in the browser shows:
 
     page.js ── move ──► server.py ──► game.py ── file ──► simulated.py or live.py
        ▲                                                          │
        └─────────────── picture ────── picture.py ◄───── rows ────┘
 
-    game.py         keeps the moves, and refuses those that are not possible
+    game.py         keeps the moves, and rejects those that are not possible
     moves.py        what a move is, and how the file spells it
     fault_menu.py   which fault a click starts or ends
     preparation.py  turns the original experiment into the file of a game, which game_file.py plans and saves
@@ -19,5 +19,5 @@ messages. From those rows we compute the *picture* that the page in the browser 
     engine.py       the base class of simulated.py and live.py, the two ways to run a game
     simulated.py    simulates the file again after each move, which also gives rewind, undo and the verdict so far
     live.py         sends each move to a run on real processes, which is `driver.py` in a child process
-    server.py       serves the page to one player, and ends a game that nobody watches
+    server.py       serves the page to one player, and ends an abandoned game
 """

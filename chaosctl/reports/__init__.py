@@ -5,12 +5,12 @@ or `shrink`. Reports only show a verdict, and never decide one.
 
 A run becomes one `Summary`, and every format only lays that out. Read the packages in this order:
 
-    summary/                  the verdict, the two answers and their reasons. Start with `summary.py`.
+    summary/                  the verdict, consistency, downtime and their reasons. Start with `summary.py`.
     timeline/, sequence/      what happened: as lines of text, and as a diagram
     details/                  evidence, logs and tables
     terminal/, html/, ci/     the formats
     searches/                 the result of each search
-    wording/                  numbers, faults, commands and signs, for all of the above
+    wording/                  numbers, faults, commands and symbols, for all of the above
 
 The tested programs write part of the text, so it may contain terminal escapes. All such text passes through
 `chaosctl.support.text.printable`, which escapes control characters and limits the length.

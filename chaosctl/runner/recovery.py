@@ -1,4 +1,4 @@
-"""Waits for a system to serve again after a fault, and records the waits that were slow or failed.
+"""Waits for a system to recover after a fault, and records the waits that were slow or failed.
 
 Usually the workload has already shown that the system recovered (see `health.py`), and there is no wait. Otherwise
 clients send probes (`prober.py`).
@@ -7,11 +7,11 @@ One rule applies to every wait, between steps, after trials and at the end (`fin
 
     |-- recovery_timeout --|-- up to 10 s more --| restart |-- the same time again --|
 
-Work that has not come by the timeout may only be late, because a queue can retry it after minutes. So chaosctl restarts
-the programs of an application. If that brings the work, and an equal wait without a restart did not, a program was
+Work missing at the timeout may only be late, because a queue can retry it after minutes. So chaosctl restarts the
+programs of an application. If the work then completes, and did not in an equal wait without a restart, a program was
 *stuck*, and the run fails.
 
-Once a wait has timed out, later ones are cut short (`has_timed_out`), so a broken system is examined only once.
+Once a wait has timed out, later ones end early (`has_timed_out`), so a broken system is examined only once.
 """
 
 from collections.abc import Awaitable, Callable
@@ -59,15 +59,15 @@ MIN_REPORTED_WAIT_NS = NS_PER_S
 """A recovery that takes less is not worth a remark in the report."""
 
 MAX_WAIT_AFTER_RESTART_NS = 10 * NS_PER_S
-"""How long restarted programs get to do what was overdue. A longer wait would credit them with the work of timers."""
+"""How long restarted programs get to finish overdue work. A longer wait would credit them with the work of timers."""
 
 MIN_LOOP_EXITS = 3
-"""Exits since the last fault that make a crash loop. One or two are normal while a server comes back."""
+"""Exits since the last fault that make a crash loop. One or two are normal while a server restarts."""
 
 
 @dataclass
 class Recovery:
-    """The recovery of every subject and driver. They differ only in the `Wait` by which they see that all is well."""
+    """The recovery logic that all subjects and drivers share. They differ only in the `Wait` that detects recovery."""
 
     health: Health
     clients: Clients
@@ -81,7 +81,7 @@ class Recovery:
     """The timeout for work in the background, which `expect.deadline` can raise."""
 
     after_each_fault: list[Callable[[int, int], Awaitable[list[UnservedOperation]]]] = field(default_factory=list)
-    """The work that `after_fault` waits for once the system answers. Each is a `Wait` that first takes a start time."""
+    """Work that `after_fault` waits for once the system responds. Each is a `Wait` that first takes a start time."""
     programs: list[list[str]] = field(default_factory=list)
     """The nodes that chaosctl restarts if the system does not recover, one group after the other."""
     has_timed_out: bool = False
@@ -99,7 +99,7 @@ class Recovery:
     # How long to wait, and what to record.
 
     async def wait_until_recovered(self, wait: Wait, timeout_ns: int | None = None) -> bool:
-        """Call `wait`, and return whether the system recovered. Give up for good at a timeout, or a lost node."""
+        """Call `wait`, and return whether the system recovered. Give up permanently after a timeout or a lost node."""
         if self.has_timed_out or self.members.has_lost_node:
             await wait(0)  # It may send the final reads, which go out once even now.
             return False
@@ -156,7 +156,7 @@ class Recovery:
         return f"{abbreviate(nodes)} to serve {abbreviate(kinds)}" if routes else "the system to become available"
 
     async def restart_programs(self) -> bool:
-        """Kill `programs`, and wait until they listen again. This is no fault. Return whether there were any."""
+        """Kill `programs`, and wait until they listen again. This is not a fault. Return whether there were any."""
         members = self.members
         if self.programs:
             self.journal.event(ProgramsRestarted, nodes=list(chain(*self.programs)))
@@ -167,10 +167,10 @@ class Recovery:
             await self.clock.wait_while(partial(members.is_any_awaited, nodes), timeout_ns=members.init_timeout_ns)
         return bool(self.programs)
 
-    # Between two faults, while the workload goes on.
+    # Between two faults, while the workload continues.
 
     async def after_fault(self) -> bool:
-        """Return whether the system serves again in time. Ends `Workload.is_holding` in either case."""
+        """Return whether the system recovers in time. Clears `Workload.is_holding` in either case."""
         fault_end_ns = self.clock.now_ns()
 
         def should_shed(operation: Invocation, node: str) -> bool:
@@ -187,11 +187,11 @@ class Recovery:
         return has_recovered
 
     async def _wait_under_load(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait for answers, read the data back, then wait until everything works."""
+        """Wait for responses, read the data back, then wait until everything works."""
         await self.clients.finish_earlier_operations()
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
         if self.members.has_lost_node:
-            return []  # A node has exited for good. `wait_until_recovered` sees that too, and returns False.
+            return []  # A node has exited permanently. `wait_until_recovered` sees that too, and returns False.
 
         deadline_ns = self.clock.now_ns() + timeout_ns
         if unserved := await self._under_load.probe_routes(self._silent_routes, timeout_ns):
@@ -205,10 +205,10 @@ class Recovery:
             unserved = await self._under_load.probe_routes(self.health.unproven_routes, READ_BACK_INTERVAL_NS)
             if not unserved or self.clock.now_ns() >= deadline_ns:
                 return unserved or await self._under_load.probe_keys(timeout_ns)
-            self.health.is_probing = True  # A stray failure while we read back must not undo the answers so far.
+            self.health.is_probing = True  # A sporadic failure during the read-back must not undo earlier successes.
 
     def _silent_routes(self) -> list[Route]:
-        """Return the routes that lack answers, even refusals. Those of `Workload.held_back` must wait."""
+        """Return the routes with too few successes or valid rejections. Those of `Workload.held_back` must wait."""
         routes = (route for route in self.health.unproven_routes() if route.kind not in self.workload.held_back)
         return [route for route in routes if self.health.routes[route].answer_count < MIN_ANSWERS]
 
@@ -227,7 +227,7 @@ class Recovery:
     # After the workload has stopped. Each public method is a `Wait`.
 
     async def wait_for_all(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait until the system serves everything again. The probes change its data."""
+        """Wait until the system has fully recovered. The probes change its data."""
         return (
             await self._after_load.probe_routes(self.health.unproven_routes, timeout_ns)
             or await self._after_load.probe_keys(timeout_ns)
@@ -245,7 +245,7 @@ class Recovery:
         ]
 
     async def wait_for_reads(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Wait until the reads that fail are served again. Send only reads, since a write could hide lost data."""
+        """Wait until the failing reads succeed again. Send only reads, since a write could hide lost data."""
 
         def failing_reads() -> list[Route]:
             reads = (route for route in self.health.unproven_routes() if route.kind in self.workload.idempotent)
@@ -254,10 +254,10 @@ class Recovery:
         return await self._after_load.probe_routes(failing_reads, timeout_ns, may_write=False)
 
     async def read_finally(self, timeout_ns: int) -> list[UnservedOperation]:
-        """Send the final reads, and repeat those that get no answer.
+        """Send the final reads, and retry those that fail.
 
-        Each answer starts the timeout again, so a slow system with much data can finish. A node with a damaged file
-        gets the same time if it is up, but is not blamed if it does not answer.
+        Each success resets the timeout, so a slow system with much data can finish. A node with a corrupted file gets
+        the same time if it is up, but is not blamed if it does not respond.
         """
         pending = self._without_nodes(self.workload.final(), self.members.may_stay_down)
         pauses = backoff()
@@ -265,7 +265,7 @@ class Recovery:
         while pending:
             reads = [self._redirect_to_leader(read) for read in pending]
             extra_reads = self._reads_to_find_leader(reads)
-            # Answers to the extra reads are no progress, or they could prolong the wait for ever.
+            # The extra reads do not count as progress, or they could prolong the wait for ever.
             answers_before = self.clients.tally.final_answers + len(extra_reads)
             self.clients.send_final_reads(reads + extra_reads)
             await self.clients.finish_all(next(pauses))
@@ -283,11 +283,11 @@ class Recovery:
         return [read for read in reads if not (read.node and is_left_out(read.node))]
 
     def _describe_unanswered(self, final_reads: list[Invocation]) -> list[UnservedOperation]:
-        """Return how these reads fail. Leave out operations on locks, which a healthy system may refuse for ever."""
+        """Return how these reads fail. Skip operations on locks, which a healthy system may reject for ever."""
         routes = sorted({self._route_of(read) for read in final_reads if read.f not in self.workload.exclusive})
         if failures := self.health.describe_failures(routes):
             return failures
-        # `Health` counts a refusal as an answer, so it knows of no failure. But the data is still unread.
+        # `Health` counts a valid rejection as available, so it knows of no failure. But the data is still unread.
         return [UnservedOperation(route.node, route.kind, "refused", is_final=True) for route in routes]
 
     def _route_of(self, invocation: Invocation) -> Route:

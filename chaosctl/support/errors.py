@@ -1,9 +1,9 @@
 """The errors that chaosctl reports to the user, and their exit codes.
 
     ChaosctlError
-    ├── BadInput            the user's file, option or folder is wrong: exit 2, all diagnostics at once
+    ├── BadInput            the user's file, option or directory is invalid: exit 2, all diagnostics at once
     │   └── NeedsSetting    the run has shown that the file lacks a setting, which `run` and `explore` then add
-    ├── RunError            the run itself could not be carried out: exit 3
+    ├── RunError            the run itself could not be completed: exit 3
     │   └── UserCodeError   the cause is an exception in the user's own Python file
     └── MissingRequirement  a server or driver is not installed, so the verdict is unknown: exit 4
 
@@ -36,7 +36,7 @@ class ExitCode(IntEnum):
     BAD_INPUT = 2
     RUN_ERROR = 3
     UNKNOWN = 4
-    """The run shows neither that the system is right nor that it is wrong."""
+    """The run is inconclusive: it shows neither that the system is correct nor that it is faulty."""
     INTERRUPTED = 130
 
     @classmethod
@@ -111,7 +111,7 @@ class BadInput(ChaosctlError):
 
 
 class NeedsSetting(BadInput):
-    """A run cannot go on, but could start again with `override`, which is an argument of `--set`."""
+    """A run cannot continue, but could restart with `override`, which is an argument of `--set`."""
 
     # `remedy` and `override` need defaults, because unpickling an exception passes only its message.
     def __init__(self, reason: str, remedy: str = "", override: str = "") -> None:
@@ -124,7 +124,7 @@ class RunError(ChaosctlError):
     """The run could not be completed, for example because a node did not start or the disk is full.
 
     Sweeps group their seeds by `cause`, which defaults to the message. Give one if the message has details that differ
-    between runs with the same error, such as a time, a folder or a log.
+    between runs with the same error, such as a time, a directory or a log.
     """
 
     def __init__(self, message: str, *, cause: str = "") -> None:
@@ -133,7 +133,7 @@ class RunError(ChaosctlError):
 
 
 class UserCodeError(RunError):
-    """An exception came through a file of the user. The message has its place, so no log needs to be quoted."""
+    """An exception propagated through user code. The message has its location, so no log needs to be quoted."""
 
 
 class MissingRequirement(ChaosctlError):
@@ -157,7 +157,7 @@ def pip_install_command(*requirements: str) -> str:
 
 
 def resolve_all(resolve: Callable[[str], T], names: Iterable[str]) -> list[T]:
-    """Return what each name stands for. Raises one BadInput with the errors of all names, not only of the first."""
+    """Resolve each name. Raises one BadInput with the errors of all names, not only of the first."""
     results = []
     diagnostics = []
     for name in names:
@@ -198,13 +198,13 @@ BUG_PREFIX = "This is a bug in chaosctl: "
 """A built-in node raised an unexpected exception."""
 
 USER_ERROR_PREFIX = "Error in your code: "
-"""The exception came through a file of the user."""
+"""The exception propagated through user code."""
 
 REFUSAL_PREFIX = "chaosctl cannot continue: "
 """The cause is the machine, such as a full disk. The run ends without a verdict."""
 
 NODE_EXIT_PREFIX = "chaosctl node: "
-"""A built-in node kills itself, for example after a failed sync."""
+"""A built-in node kills itself, for example after a failed fsync."""
 
 ADAPTER_EXIT_PREFIX = "chaosctl: "
 """An adapter gives up, for example because its service never became ready."""

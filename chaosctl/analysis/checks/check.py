@@ -34,14 +34,14 @@ KEEP_DISK_ADVICE = 'A second run with disk = "keep" shows whether that is the ca
 """The advice for a finding that may have arisen only because a fault erased data from a node's disk."""
 
 REDELIVER_ADVICE = 'Add a fault with kind = "operator" and command = "redeliver".'
-"""The advice for dead letters: messages whose delivery was given up. A longer run does not deliver them."""
+"""The advice for dead letters: messages whose delivery was abandoned. A longer run does not deliver them."""
 
 
 class Timing(Enum):
     """What a check must know about time to find a violation.
 
-    The model checker (`chaosctl verify`) judges a run after every step, so a check sees only a *prefix*: the run so
-    far. The times in a prefix are made up, and only the result `violated` counts. A check's `Timing` tells the model
+    The model checker (`chaosctl verify`) checks a run after every step, so a check sees only a *prefix*: the run so
+    far. The times in a prefix are synthetic, and only the result `violated` counts. A check's `Timing` tells the model
     checker whether the check can decide under these conditions, and whether the check can tell two runs apart that
     differ only in the order of their events.
     """
@@ -59,9 +59,9 @@ class Timing(Enum):
     An example is "a read sees each write that ended before the read began".
     """
     TRUE_TIMES = auto()
-    """The check compares durations or clock values, so it cannot judge a run with made-up times."""
+    """The check compares durations or clock values, so it cannot evaluate a run with synthetic timestamps."""
     END_OF_RUN = auto()
-    """The check needs final reads, or a system that has come to rest.
+    """The check needs final reads, or a quiescent system.
 
     In a prefix, the check would either find nothing or report a violation that is not real.
     """
@@ -72,7 +72,7 @@ class Check(Protocol):
 
     Besides `needs` and `judge`, a check may have these attributes:
 
-    - `harm` says what a pass rules out (see `Harm`). A failure states its own damage, with `with_damage`.
+    - `harm` is the anomaly that a pass rules out (see `Harm`). A failure states its impact with `with_damage`.
     - `rank` decides how early reports show a failure of the check (see `Rank`).
     - `timing` says what the check must know about time (see `Timing`).
     - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final
@@ -115,7 +115,7 @@ def require_valid_damage(name: str, result: CheckResult) -> None:
 
 
 def untested_if_disk_lost(recording: Recording, finding: CheckResult) -> CheckResult:
-    """Turn a finding into `untested` if a fault erased data that a node had already synced to its disk.
+    """Turn a finding into `untested` if a fault erased data that a node had already fsynced.
 
     The recording does not say which data was erased, so we cannot tell whether the loss or a bug caused the finding.
     """

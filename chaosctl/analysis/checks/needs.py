@@ -1,4 +1,4 @@
-"""What a recording must have before a check may judge it, so that no check passes with nothing to look at.
+"""The preconditions that a recording must meet before a check runs, so that no check passes vacuously.
 
     needs = (Succeeded("read", "txn"), CompleteRun())
 
@@ -76,7 +76,7 @@ class Reportable(Reported):
 
 
 class MessageLog:
-    """The run kept the messages between the nodes."""
+    """The run logged the messages between the nodes."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if next(recording.messages(), None) is not None:
@@ -94,7 +94,7 @@ class KnownQuorum:
 
 
 class Terms:
-    """The nodes tell in which term they lead."""
+    """Leaders report their term."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if recording.info.service.has_terms:
@@ -103,7 +103,7 @@ class Terms:
 
 
 class NamedLeaders:
-    """Followers tell who leads: in an event, or in their answer to the `leader` request."""
+    """Followers name their leader: in an event, or in their response to the `leader` request."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if not recording.info.service.has_leader_request:
@@ -115,7 +115,7 @@ class NamedLeaders:
 
 
 class CompleteRun:
-    """The run was not cut short. A check that fails because something is absent needs this."""
+    """The run was not interrupted or truncated. A check that fails because something is absent needs this."""
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if recording.complete:

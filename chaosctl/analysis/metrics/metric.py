@@ -7,8 +7,8 @@ for each part of the run that it can measure. The usual parts are the *phases*:
     |   before   |   faults   |              after              |
     |------------------ all -----------------|
 
-Faults happen during the experiment's `duration`. Rates and shares for `all` leave the grace period out, because a
-longer one would make them look better. Anomalies such as stale reads count whenever they happen.
+Faults happen during the experiment's `duration`. Rates and ratios for `all` exclude the grace period, because a longer
+one would make them look better. Anomalies such as stale reads count whenever they happen.
 
 Most metrics collect their observations, and pass them to one of three functions:
 
@@ -16,7 +16,7 @@ Most metrics collect their observations, and pass them to one of three functions
 - `shares_by_phase` takes `ShareSample`s, such as reads that were stale or not.
 - `longest_duration` takes `Interval`s, such as those from a crash to the next leader.
 
-Each value also says on how many observations it rests: its *samples*.
+Each value also has the number of observations behind it: its *samples*.
 """
 
 from collections import Counter
@@ -85,7 +85,7 @@ class Observed:
         return terms_of(self.recording)
 
     def phases_at(self, time_ns: int) -> tuple[PhaseName, ...]:
-        """Return the phases in whose rates and shares a time counts.
+        """Return the phases in whose rates and ratios a time counts.
 
         That is its own phase and `all`. In the grace period it is only its own phase, and outside the run it is none.
         """
@@ -95,7 +95,7 @@ class Observed:
         return (ALL, phase) if time_ns < self.phases.duration_ns else (phase,)
 
     def phases_of_anomaly(self, time_ns: int) -> tuple[PhaseName, ...]:
-        """Return the phases in which a read counts that may be wrong: its own and `all`, or none before the load."""
+        """Return the phases in which a possible anomaly counts: its own and `all`, or none before the load."""
         return (ALL, self.phases.phase_at(time_ns)) if time_ns >= 0 else ()
 
     def interval(self, start_ns: int, end_ns: int | None) -> "Interval":
@@ -108,11 +108,11 @@ class Observed:
         return Interval(start_ns, max(start_ns, end_ns))
 
     def may_be_longer(self, waits: list["Interval"], phase: PhaseName = ALL) -> bool:
-        """Return whether a time that rests on these waits of one kind is only a lower bound in this phase.
+        """Return whether a time derived from these waits of one kind is only a lower bound in this phase.
 
-        That is so if chaosctl has cut one of them off, by its repair of the faults or by the end of the run. Even a
-        short one might have become the longest. Ordinary work is in flight at the end too, so an open wait is ignored
-        if it began in the grace period, and another one from that period took longer and ended.
+        That is so if chaosctl has truncated one of them, by healing all faults or by ending the run. Even a short one
+        might have become the longest. Ordinary work is in flight at the end too, so an open wait is ignored if it began
+        in the grace period, and another one from that period took longer and ended.
         """
         phases = self.phases
         if phases.cut_off_by_repair([wait.span for wait in waits], phase):
@@ -148,7 +148,7 @@ class Interval(NamedTuple):
 
 
 class ShareSample(NamedTuple):
-    """One sample of a share. For the share of stale reads, it is a read, and a hit is a stale one."""
+    """One sample of a ratio. For the ratio of stale reads, it is a read, and a hit is a stale one."""
 
     time_ns: int
     is_hit: bool
@@ -209,9 +209,9 @@ def counts_by_phase(
 
 
 def shares_by_phase(observed: Observed, observations: list[ShareSample], side: str = "") -> list[MeasuredValue]:
-    """Return the share of hits for each phase that has observations. `side` only labels the values.
+    """Return the ratio of hits for each phase that has observations. `side` only labels the values.
 
-    The hits are anomalies, so `all` covers every phase from time 0 on, also what follows the repair.
+    The hits are anomalies, so `all` covers every phase from time 0 on, even after all faults were healed.
     """
     totals = Counter[str]()
     hits = Counter[str]()

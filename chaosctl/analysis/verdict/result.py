@@ -1,6 +1,6 @@
 """The four results of a check: passed, violated, overdue and untested.
 
-    passed      pass       The check compared something, and it was right.
+    passed      pass       The check compared something, and it was correct.
     violated    fail       Something happened that must never happen: a transfer was applied twice.
     overdue     fail       Something that must happen has not happened yet: a transfer is still not applied.
     untested    unknown    The run had nothing that the check could compare.
@@ -46,12 +46,12 @@ SEVERITY_ORDER = (Verdict.FAIL, Verdict.UNKNOWN, Verdict.PASS)
 
 
 def passed(why: str, **counts: int) -> CheckResult:
-    """Report that something was compared and is right. `counts` say how much."""
+    """Report that the property was tested and holds. `counts` say how much was compared."""
     return CheckResult(Verdict.PASS, why, counts=counts)
 
 
 def violated(why: str, *evidence: Evidence, **counts: int) -> CheckResult:
-    """Report something that no later event can repair. It fails the run on any machine, with any timeouts."""
+    """Report a safety violation, which no later event can undo. It fails the run on any machine, with any timeouts."""
     return CheckResult(Verdict.FAIL, why, list(evidence), counts)
 
 
@@ -64,11 +64,11 @@ def overdue(
     until_ns: int | None = None,
     **counts: int,
 ) -> CheckResult:
-    """Report something that has not happened yet. `verdict.liveness` decides whether there was enough time.
+    """Report a possible liveness violation. `verdict.liveness` decides whether the system had enough time.
 
-    It has been due since `since_ns`, and cannot happen while a node in `waits_for` is down. `needs_ns` is how long it
-    may take, by default as long as the system may take to recover from a fault. `until_ns` is when the check last saw
-    that it had not happened. The default is the end of the grace period.
+    The awaited outcome has been due since `since_ns`, and cannot happen while a node in `waits_for` is down. `needs_ns`
+    is how long it may take, by default as long as the system may take to recover from a fault. `until_ns` is when the
+    check last saw that it had not happened. The default is the end of the grace period.
     """
     waiting = Overdue(since_ns=since_ns, waits_for=tuple(sorted(waits_for)), needs_ns=needs_ns, until_ns=until_ns)
     return CheckResult(Verdict.FAIL, why, list(evidence), counts, overdue=waiting)

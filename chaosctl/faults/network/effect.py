@@ -1,6 +1,6 @@
 """An `Effect` is what an active fault does to messages: which ones it selects, and what happens to them.
 
-A fault creates an effect each time it begins, and the `Network` applies it until the fault ends. This one loses half of
+A fault creates an effect each time it begins, and the `Network` applies it until the fault ends. This one drops half of
 what n1 sends:
 
     Effect(lambda source, dest, message_type: source == "n1", loss=0.5)
@@ -39,7 +39,7 @@ class Effect:
     needs_id: bool = False
     """Select only the labelled messages that belong to a client's request."""
     skip: int = 0
-    """Number of matching messages to leave alone first."""
+    """Number of matching messages to skip first."""
     limit: int | None = None
     """Number of messages to select after those. None: all."""
     per_link: bool = False
@@ -48,7 +48,7 @@ class Effect:
     # What it does to them.
 
     cut: bool = False
-    """Drop all messages, including those in transit."""
+    """Drop all messages, including those in flight."""
     reset: float = 0.0
     """Probability that a message is dropped and its connection is reset."""
     is_half_open: bool = False
@@ -56,7 +56,7 @@ class Effect:
     resets_idle: bool = False
     """Also reset the connections that carry no data. Their server then frees the locks of those sessions."""
     status: int = 0
-    """If not zero, the proxy answers a request with this HTTP status, and the server does not get it."""
+    """If not zero, the proxy responds to a request with this HTTP status, and the server does not get it."""
     loss: float = 0.0
     """Probability that a message is lost."""
     duplicate: float = 0.0
@@ -101,7 +101,7 @@ class Effect:
     def is_packet_level(self) -> bool:
         """Whether it loses, duplicates or reorders, which is possible only for the packets below a TCP stream.
 
-        TCP repairs all three, so a program that reads the stream notices at most a delay.
+        TCP masks all three, so a program that reads the stream notices at most a delay.
         """
         return bool(self.loss or self.duplicate or self.reorder)
 
@@ -166,7 +166,7 @@ class Effect:
 class HeldMessage(NamedTuple):
     """A message that an effect holds back, with all the effects that selected it when it was sent.
 
-    The network remembers those effects for the release. To ask `selects` again would count the message twice.
+    The network remembers those effects for the release. Calling `selects` again would count the message twice.
     """
 
     message: MessageInTransit

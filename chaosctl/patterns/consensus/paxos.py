@@ -7,9 +7,9 @@ of them reports it, and the proposer must propose that value instead of its own.
 the same value again.
 
 Leslie Lamport, "Paxos Made Simple" (2001), section 2, called "the paper" here. Its proposal numbers are called ballots.
-Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced. Paxos is
-safe whatever happens. It decides as long as a majority of the acceptors answer in time and proposers do not outbid each
-other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
+Messages may be lost, delayed, duplicated or reordered, and a node restarts after a crash with the state that it
+fsynced. Paxos is safe whatever happens. It decides as long as a majority of the acceptors respond in time and proposers
+do not preempt each other. One node may have several roles (`[system.roles]`); an acceptor counts once, wherever it is.
 """
 
 from collections.abc import Iterator, Sequence
@@ -100,7 +100,7 @@ class Accepted(Message):
 
 
 class Refused(Message):
-    """I have promised a higher ballot. The proposer can give up early; safety does not need this answer."""
+    """I have promised a higher ballot. The proposer can give up early; safety does not need this response."""
 
     ballot: Ballot
     promised: Ballot
@@ -127,7 +127,7 @@ class Inform(Message):
 
 
 class Remind(Message):
-    """A learner asks an acceptor for its `Learn` again: the first was lost, or the learner forgot it in a crash."""
+    """A learner asks an acceptor to resend its `Learn`: the first was lost, or the learner forgot it in a crash."""
 
     is_periodic = True
 
@@ -186,7 +186,7 @@ class ProposalAccepted(Event, tag="accepted"):
 
 
 class BallotRefused(Event, tag="refused"):
-    """An acceptor refused a ballot, because it had promised a higher one."""
+    """An acceptor rejected a ballot, because it had promised a higher one."""
 
     ballot: Ballot
     promised: Ballot
@@ -225,13 +225,13 @@ IDLE, PREPARING, ACCEPTING = "idle", "preparing", "accepting"
 class Proposer(Role["PaxosOptions"]):
     """Runs one ballot at a time, for the client that waits longest, until it knows that a value is chosen.
 
-    The paper does not say when to send again and when to try again: see `retransmit` and `on_refused`. Two proposers
-    can outbid each other for ever (2.4). Random pauses that grow make this unlikely. A distinguished proposer prevents
-    it while that node answers.
+    The paper does not say when to retransmit and when to start a new ballot: see `retransmit` and `on_refused`. Two
+    proposers can preempt each other for ever (2.4). Randomized exponential backoff makes this unlikely. A distinguished
+    proposer prevents it while that node responds.
     """
 
     async def start(self) -> None:
-        """Restart with the last round that was synced, and without a ballot."""
+        """Restart with the last round that was fsynced, and without a ballot."""
         self.round: int = self.store.get("round", int, 0)
         self.phase = IDLE
         self.ballot = NO_BALLOT
@@ -262,10 +262,10 @@ class Proposer(Role["PaxosOptions"]):
         }
 
     async def on_propose(self, propose: Propose) -> None:
-        """Take a client's value. The client gets the chosen value as soon as this node knows it."""
+        """Handle a client's proposal. The client gets the chosen value as soon as this node knows it."""
         if self.chosen is None and self.options.proposers == "distinguished" and await self.leave_to_another(propose):
             return
-        if self.chosen is not None:  # Perhaps only since we asked the others.
+        if self.chosen is not None:  # It may have been chosen while we waited for the others.
             await self.reply(propose, ProposeOk(value=self.chosen))
             return
         self.waiting.append(propose)
@@ -275,14 +275,14 @@ class Proposer(Role["PaxosOptions"]):
     async def leave_to_another(self, propose: Propose) -> bool:
         """Ask the proposers before this node in the list, one by one, to propose a client's value (2.4).
 
-        Pass the first answer on to the client and return True, or return False if none of them answers.
+        Forward the first response to the client and return True, or return False if none of them responds.
         """
         proposers = self.placement["proposer"]
         for other in proposers[: proposers.index(self.node_id)]:
             try:
                 answer = await self.rpc(other, Propose(value=propose.value), self.options.proposer_timeout, ProposeOk)
             except RpcError:
-                continue  # It is down, isolated or outbid: the next one may do better.
+                continue  # It is down, isolated or preempted: the next one may do better.
             await self.reply(propose, answer)
             return True
         return False
@@ -290,7 +290,7 @@ class Proposer(Role["PaxosOptions"]):
     async def prepare(self) -> None:
         """Phase 1(a): begin a ballot above every ballot that this node knows.
 
-        The round is on disk before a `Prepare` leaves, so this node never uses a ballot twice, not even after a crash.
+        The round is fsynced before `Prepare` is sent, so this node never uses a ballot twice, not even after a crash.
         """
         self.round += 1
         self.phase = PREPARING
@@ -317,7 +317,7 @@ class Proposer(Role["PaxosOptions"]):
     def pick_value(self) -> Value:
         """Return the value of the highest-numbered proposal reported, or a client's value if there is none.
 
-        This keeps a chosen value (P2c in the paper): if one exists, the highest-numbered proposal has it.
+        This preserves a chosen value (P2c in the paper): if one exists, the highest-numbered proposal has it.
         """
         reported = [accepted for accepted in self.promises.values() if accepted is not None]
         if reported:
@@ -325,9 +325,9 @@ class Proposer(Role["PaxosOptions"]):
         return self.waiting[0].value
 
     async def on_accepted(self, accepted: Accepted) -> None:
-        """Answer the clients once a majority has accepted this ballot's proposal: its value is chosen."""
+        """Respond to the clients once a majority has accepted this ballot's proposal: its value is chosen."""
         if self.phase != ACCEPTING or accepted.ballot != self.ballot:
-            return  # An answer for an earlier ballot: acceptances of different ballots do not add up.
+            return  # A response for an earlier ballot: acceptances of different ballots do not add up.
         self.accepted_by.add(accepted.src)
         if len(self.accepted_by) >= self.phase_2_quorum():
             assert self.value is not None, "acceptors accept only what this node proposed"
@@ -349,7 +349,7 @@ class Proposer(Role["PaxosOptions"]):
         return self.options.acceptances_needed(self.placement["acceptor"])
 
     async def on_refused(self, refused: Refused) -> None:
-        """Give up a ballot that was outbid, and begin a higher one after a random pause, which grows each time."""
+        """Abandon a preempted ballot, and begin a higher one after a randomized exponential backoff."""
         if self.phase == IDLE or refused.ballot != self.ballot:
             return
         self.phase = IDLE
@@ -360,7 +360,7 @@ class Proposer(Role["PaxosOptions"]):
         await self.prepare()
 
     async def retransmit(self, ballot: Ballot) -> None:
-        """While this ballot runs, repeat the request of its current phase to acceptors that have not answered."""
+        """While this ballot runs, resend the request of its current phase to acceptors that have not responded."""
         backoff = Backoff(self)
         while True:
             await backoff.sleep()
@@ -372,7 +372,7 @@ class Proposer(Role["PaxosOptions"]):
                 await self.tell_acceptors(Accept(ballot=ballot, value=self.value))
 
     async def tell_acceptors(self, body: Prepare | Accept) -> None:
-        """Send a request to each acceptor that has not answered it."""
+        """Send a request to each acceptor that has not responded to it."""
         answered = self.promises if isinstance(body, Prepare) else self.accepted_by
         for acceptor in self.placement["acceptor"]:
             if acceptor not in answered:
@@ -385,11 +385,11 @@ class Proposer(Role["PaxosOptions"]):
 class Acceptor(Role["PaxosOptions"]):
     """Promises ballots and accepts proposals. On disk: the highest ballot promised, and the last proposal accepted.
 
-    Safety rests on one rule: both are synced before the acceptor answers.
+    Safety rests on one rule: both are fsynced before the acceptor responds.
     """
 
     async def start(self) -> None:
-        """Restart with the promise and the proposal that were synced."""
+        """Restart with the promise and the proposal that were fsynced."""
         self.promised: Ballot = self.store.get("promised", Ballot, NO_BALLOT)
         self.accepted: Proposal | None = self.store.get("accepted", Proposal | None, None)
 
@@ -403,15 +403,15 @@ class Acceptor(Role["PaxosOptions"]):
     async def on_prepare(self, prepare: Prepare) -> None:
         """Phase 1(b): promise to accept nothing below this ballot, and report the last accepted proposal."""
         assert self.accepted is None or self.accepted.ballot <= self.promised, "to accept a ballot is to promise it"
-        if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.
+        if prepare.ballot < self.promised:  # An equal ballot is a retransmission: respond again.
             await self.refuse(prepare)
             return
-        accepted = self.accepted  # Read before the sync: other handlers run while we wait for the disk.
+        accepted = self.accepted  # Read before the fsync: other handlers run while we wait for the disk.
         await self.keep_promise(prepare.ballot)
         await self.reply(prepare, Promise(ballot=prepare.ballot, accepted=accepted))
 
     async def keep_promise(self, ballot: Ballot) -> None:
-        """Put a promise on disk: a promise that a crash forgets is a broken promise."""
+        """Fsync a promise: a promise that a crash forgets is a broken promise."""
         self.promised = ballot
         self.store.put("promised", ballot)
         self.emit(Promised(ballot=ballot), durable=True)
@@ -426,7 +426,7 @@ class Acceptor(Role["PaxosOptions"]):
         self.store.put("promised", self.promised)
         self.store.put("accepted", self.accepted)
         self.emit(ProposalAccepted(ballot=accept.ballot, value=accept.value), durable=True)
-        await self.store.sync("accept")  # Both or neither, and before anyone counts this acceptor.
+        await self.store.sync("accept")  # Atomically, and before any node counts this acceptance.
         await self.reply(accept, Accepted(ballot=accept.ballot))
         await self.tell_learners(Learn(ballot=accept.ballot, value=accept.value))
 
@@ -448,7 +448,7 @@ class Acceptor(Role["PaxosOptions"]):
         await self.reply(request, Refused(ballot=request.ballot, promised=self.promised))
 
     async def on_remind(self, remind: Remind) -> None:
-        """Tell a learner again what was accepted, once it is on disk."""
+        """Resend the accepted proposal to a learner, once it is durable."""
         accepted = self.accepted
         await self.store.sync("remind")
         if accepted is not None:
@@ -459,7 +459,7 @@ class Acceptor(Role["PaxosOptions"]):
 
 
 MAX_REMINDERS = 3
-"""How often a learner asks the acceptors before it answers that it knows no chosen value."""
+"""How many times a learner queries the acceptors before it responds that it knows no chosen value."""
 
 
 class Learner(Role["PaxosOptions"]):
@@ -468,7 +468,7 @@ class Learner(Role["PaxosOptions"]):
     Acceptances of the same value under different ballots do not add up. By default, every acceptor tells every learner.
     With the option `learners`, acceptors can instead tell only the first, *distinguished* learner, which tells the
     others. That takes fewer messages, but one more message delay. A learner keeps nothing on disk. If it does not know
-    the value when a client asks, it asks the acceptors.
+    the value when a client asks, it queries the acceptors.
     """
 
     async def start(self) -> None:
@@ -505,7 +505,7 @@ class Learner(Role["PaxosOptions"]):
         return self.options.acceptances_needed(self.placement["acceptor"])
 
     async def on_what_is_chosen(self, request: WhatIsChosen) -> None:
-        """Tell a client the chosen value. If it is not known here, ask the acceptors first."""
+        """Tell a client the chosen value. If it is not known here, query the acceptors first."""
         backoff = Backoff(self)
         for _ in range(MAX_REMINDERS):
             if self.learned is not None:

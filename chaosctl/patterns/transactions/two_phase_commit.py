@@ -4,30 +4,31 @@ The work comes before the protocol. The transaction manager asks one node after 
 application sends its statements to one database after the other. Each node keeps its local transaction open, with the
 rows locked. The order is the same for all transactions, so two of them cannot deadlock between nodes.
 
-Then all these nodes prepare at once: each puts its change on disk, keeps the rows locked, and votes. After a yes it is
+Then all these nodes prepare at once: each makes its change durable, keeps the rows locked, and votes. After a yes it is
 in doubt: it may neither commit nor abort until it knows the decision. If all vote yes, the manager writes a commit
 record. That write is the commit point: a crash before it aborts the transaction, and no crash after it can. The manager
 then tells the participants, until all of them have committed.
 
-So with N participants, a client waits for N round trips of work, one round trip for the votes, and two syncs. The
+So with N participants, a client waits for N round trips of work, one round trip for the votes, and two fsyncs. The
 commands that start and end a participant's local transaction (XA START, XA END) travel with its work, and phase 2 comes
-after the answer to the client. tcc.py counts in the same way.
+after the response to the client. tcc.py counts in the same way.
 
 *Presumed abort* means that nothing is written about an abort. If a participant asks about a transaction that the
-manager does not know, the answer is "abort". So the commit record must be on disk before anyone hears of the commit,
-and must stay until the last participant has committed. A participant that only read has nothing to commit, and takes no
-part in phase 2.
+manager does not know, the response is "abort". So the commit record must be durable before any node or client learns of
+the commit, and must stay until the last participant has committed. A participant that only read has nothing to commit,
+and takes no part in phase 2.
 
 A *gid* is the global ID of a transaction, the same on all nodes. *Legs* and *effects* are amounts to add to accounts: a
 transfer of 5 has the legs `{"a0": -5, "a1": 5}`. An operator can end the transactions in doubt at a participant without
-the manager. This is called a *heuristic decision*, and it may break atomicity.
+the manager. This is called a *heuristic decision*, and it may violate atomicity.
 
 C. Mohan, B. Lindsay, R. Obermarck, "Transaction Management in the R* Distributed Database Management System" (1986),
 section 3, called "the paper" here. Its coordinator and subordinates have the names of XA: transaction manager and
 resource managers. The protocol without presumed abort is J. Gray's, "Notes on Data Base Operating Systems" (1978),
-section 5.8.3. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
-synced. Transactions stay atomic whatever happens. The price: while the manager is down, participants in doubt wait with
-their rows locked (J. Gray, L. Lamport, "Consensus on Transaction Commit", 2006, section 3).
+section 5.8.3. Messages may be lost, delayed, duplicated or reordered, and a node restarts after a crash with the state
+that it fsynced. Transactions stay atomic whatever happens. The cost is blocking: while the manager is down,
+participants in doubt wait with their rows locked (J. Gray, L. Lamport, "Consensus on Transaction Commit", 2006, section
+3).
 """
 
 from dataclasses import dataclass
@@ -94,7 +95,7 @@ class Work(Message):
 
 
 class Worked(Message):
-    """The rows are changed and locked, and nothing is on disk yet. The answer is `Prepare` or `Rollback`."""
+    """The rows are changed and locked, and nothing is on disk yet. The response is `Prepare` or `Rollback`."""
 
     gid: str
 
@@ -108,7 +109,7 @@ class Prepare(Message):
 
 
 class Vote(Message):
-    """Yes: I am prepared, and you decide. No, also as the answer to `Work`: I have changed nothing, and why.
+    """Yes: I am prepared, and you decide. No, also as the response to `Work`: I have changed nothing, and why.
 
     `read_only`: yes, but I have only read, so do not tell me the decision.
     """
@@ -130,13 +131,13 @@ class Commit(Message):
 
 
 class Committed(Message):
-    """The commit is on disk here (the paper's ACK)."""
+    """The commit is durable here (the paper's ACK)."""
 
     gid: str
 
 
 class Rollback(Message):
-    """Phase 2: the decision is to abort. It needs no answer: a participant that misses it asks."""
+    """Phase 2: the decision is to abort. It needs no acknowledgement: a participant that misses it inquires."""
 
     gid: str
 
@@ -220,7 +221,7 @@ class HeuristicDecision(Event):
 
 
 class HeuristicMixed(Event):
-    """The manager decided otherwise than an operator had: somebody must repair the damage."""
+    """The manager's decision contradicts an operator's, so the data needs manual repair."""
 
     gid: str
     anticipated: str
@@ -234,9 +235,9 @@ class HeuristicMixed(Event):
 
 
 class State(Enum):
-    """How far the manager has come with a transaction."""
+    """The state of a transaction at the manager."""
 
-    VOTING = auto()  # From the first `Work` on, because a participant can refuse that too.
+    VOTING = auto()  # From the first `Work` on, because a participant can reject that too.
     DECIDING = auto()  # All have voted yes, and the commit record is not on disk yet.
     COMMITTED = auto()
     ABORTED = auto()
@@ -248,10 +249,10 @@ class Transaction:
 
     `missing` has the participants that the manager waits for: in phase 1 for their vote, in phase 2 for their
     `Committed`. A participant that only read is removed from `participants` when it votes. `request` is None after a
-    restart, when no client can be answered any more.
+    restart, when there is no client left to respond to.
 
     `work` has the `Work` messages that are not sent yet, as pairs of participant and message. `worked` has the `Worked`
-    message of each participant that has answered, to which `Prepare` or `Rollback` will be the reply.
+    message of each participant that has responded, to which `Prepare` or `Rollback` will be the reply.
     """
 
     gid: str
@@ -272,7 +273,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         """Continue phase 2 of each commit on disk. Every other transaction is aborted: it has no record."""
         self.starts: int = self.store.get("starts", int, 0) + 1
         self.store.put("starts", self.starts)
-        # The number of starts is part of each gid. So no gid is used again, although a crash resets the count below.
+        # The number of starts is part of each gid. So no gid is reused, although a crash resets the count below.
         await self.store.sync("starts")
         self.transaction_count = 0
         self.transactions: dict[str, Transaction] = {}
@@ -315,7 +316,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         effects = accounts.group_by_holder(accounts.legs_of(request, self.options), holders)
         covers = accounts.group_by_holder(minimum_balances or {}, holders)
         if not claim_request(self.store, request):
-            return  # The network doubled the request.
+            return  # The network duplicated the request.
 
         self.transaction_count += 1
         gid = f"{self.node_id}-{self.starts}-{self.transaction_count}"
@@ -323,7 +324,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         self.transactions[gid] = transaction
         self.emit(Began(gid=gid, participants=sorted(effects)))  # Without those that only read.
 
-        # The first participant waits longest for `Prepare`: until each of the others has answered or timed out.
+        # The first participant waits longest for `Prepare`: until each of the others has responded or timed out.
         timeout = len(transaction.participants) * self.options.vote_timeout
         for node in transaction.participants:
             work = Work(gid=gid, effects=effects.get(node, {}), covers=covers.get(node, {}), timeout=timeout)
@@ -343,7 +344,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
             await self.proceed(transaction)
 
     async def proceed(self, transaction: Transaction) -> None:
-        """Send the next participant its work, or begin phase 1 after the last. Abort if an answer comes too late."""
+        """Send the next participant its work, or begin phase 1 after the last. Abort if a response times out."""
         answered = list(transaction.worked.values())
         if transaction.work:
             await self.send(*transaction.work.pop(0))  # A participant and its work.
@@ -378,7 +379,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         self.emit(
             Decided(gid=transaction.gid, decision=Outcome.COMMIT, participants=transaction.participants), durable=True
         )
-        await self.store.sync("decision")  # The commit point: nobody may hear of the commit before it.
+        await self.store.sync("decision")  # The commit point: the decision must not be sent before it.
         transaction.state = State.COMMITTED
         transaction.missing = set(transaction.participants)
         if transaction.request is not None:
@@ -386,7 +387,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         await self.tell_commit(transaction)
 
     async def tell_commit(self, transaction: Transaction) -> None:
-        """Phase 2: tell the participants to commit, and repeat it until all have."""
+        """Phase 2: tell the participants to commit, and retry until all have acknowledged."""
         backoff = Backoff(self)
         while transaction.missing:
             for participant in sorted(transaction.missing):
@@ -396,7 +397,7 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
     async def on_committed(self, committed: Committed) -> None:
         """Delete the record when the last participant has committed.
 
-        This needs no sync: a record that comes back after a crash is only sent again.
+        This needs no fsync: a record that reappears after a crash is only resent.
         """
         transaction = self.transactions.get(committed.gid)
         if transaction is None or transaction.state != State.COMMITTED:
@@ -414,10 +415,10 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         del self.transactions[transaction.gid]
         participants = transaction.participants
         self.emit(Decided(gid=transaction.gid, decision=Outcome.ABORT, participants=participants, cause=cause))
-        for worked in transaction.worked.values():  # The others hold no locks, or are told when they answer.
+        for worked in transaction.worked.values():  # The others hold no locks, or are told when they respond.
             await self.reply(worked, Rollback(gid=transaction.gid))
         if transaction.request is not None:
-            # `claim_request` has marked the request as seen, and this puts the mark on disk. Otherwise, after a crash,
+            # `claim_request` has marked the request as seen, and this makes the mark durable. Otherwise, after a crash,
             # a duplicate could commit a transfer whose client was told that it failed.
             await self.store.sync("seen")
             await self.reply(transaction.request, Error(code=error_code_of(cause), text=why, timer=timer))
@@ -458,7 +459,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         rows = self.store.scan("heuristic/", Outcome)
         operator_decisions = {key.removeprefix("heuristic/"): outcome for key, outcome in rows.items()}
         for gid in self.database.prepared():
-            if gid in operator_decisions:  # A crash came before the decision was carried out.
+            if gid in operator_decisions:  # The node crashed before it applied the decision.
                 await self.commit_or_abort(gid, operator_decisions[gid])
             else:
                 self.spawn(self.resolve, gid)
@@ -482,10 +483,10 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         }
 
     async def on_work(self, work: Work) -> None:
-        """Do the work, prepare when the manager asks for it, and vote. A second copy of the request changes nothing.
+        """Do the work, prepare when the manager asks for it, and vote. A duplicate request changes nothing.
 
-        A copy that comes after the commit does the work again. But the manager never asks twice to prepare, so that
-        work is rolled back.
+        A duplicate that arrives after the commit does the work again. But the manager never asks twice to prepare, so
+        that work is rolled back.
         """
         if work.gid in self.open_branches or work.gid in self.database.prepared():
             self.emit(Absorbed(gid=work.gid))
@@ -523,7 +524,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         try:
             async with self.database.transaction("work", work.gid) as transaction:
                 await accounts.require_balances(transaction, work.covers)
-                for account, change in sorted(work.effects.items()):  # The same order for all: no deadlock.
+                for account, change in sorted(work.effects.items()):  # One lock order, so no deadlock.
                     await accounts.add_to_balance(transaction, account, change)
                 await transaction.put(f"ledger/{work.gid}", work.effects)
                 await self.wait_for_prepare(work)
@@ -531,13 +532,13 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
                 record = partial(self.emit, Prepared(gid=work.gid, effects=work.effects), durable=True)
                 await transaction.prepare(then=record)
         finally:
-            if work.gid in self.database.prepared():  # Also if only the answer of a database server was lost.
+            if work.gid in self.database.prepared():  # Also if only the response of a database server was lost.
                 self.spawn(self.resolve, work.gid)
 
     async def wait_for_prepare(self, work: Work) -> None:
         """Report the work as done, and return when phase 1 begins. Raises NotAskedToPrepare if it does not.
 
-        A participant that has not voted may give up on its own. So a crashed manager blocks it only after its vote.
+        A participant that has not voted may abort unilaterally. So a crashed manager blocks it only after its vote.
         """
         try:
             await self.rpc(work.src, Worked(gid=work.gid), work.timeout, Prepare)
@@ -560,7 +561,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             self.spawn(self.inquire, gid, Backoff(self))
 
     async def inquire(self, gid: str, backoff: Backoff) -> None:
-        """Ask the manager once, and carry out its decision. If it has not decided yet, sleep until the next try."""
+        """Query the manager once, and apply its decision. If it has not decided yet, sleep until the next attempt."""
         manager = gid.rsplit("-", 2)[0]  # A gid is NODE-STARTS-COUNT, such as "n1-2-17".
         self.emit(Asked(gid=gid))
         try:
@@ -573,7 +574,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             await self.carry_out(gid, decision.outcome)
 
     async def on_commit(self, commit: Commit) -> None:
-        """Phase 2: commit, and confirm it when it is on disk."""
+        """Phase 2: commit, and acknowledge once the commit is durable."""
         await self.carry_out(commit.gid, Outcome.COMMIT)
         await self.reply(commit, Committed(gid=commit.gid))
 
@@ -582,16 +583,16 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
         await self.carry_out(rollback.gid, Outcome.ABORT)
 
     async def carry_out(self, gid: str, outcome: Outcome) -> None:
-        """Carry out the manager's decision; return when it is on disk."""
+        """Apply the manager's decision; return when it is durable."""
         await self.report_contradiction(gid, outcome)
         await self.commit_or_abort(gid, outcome)
         await self.report_contradiction(gid, outcome)  # An operator may have decided while we waited for the database.
 
     async def commit_or_abort(self, gid: str, outcome: Outcome) -> None:
-        """Commit or roll back; return when that is on disk.
+        """Commit or roll back; return when that is durable.
 
-        This asks the database even if the transaction is no longer in doubt: another task may have ended it and still
-        wait for the disk. If we confirmed the commit before that, the manager would delete its record. A crash here
+        This calls the database even if the transaction is no longer in doubt: another task may have ended it and still
+        wait for the disk. If we acknowledged the commit before that, the manager would delete its record. A crash here
         would then leave the transaction in doubt, and it would be aborted.
         """
         if outcome == Outcome.COMMIT:
@@ -605,7 +606,7 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
     operator_commands = {"commit": {}, "abort": {}}
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
-        """Obey `commit` or `abort`: end all transactions in doubt without the manager (a heuristic decision)."""
+        """Handle `commit` or `abort`: end all transactions in doubt without the manager (a heuristic decision)."""
         for gid in tuple(self.database.prepared()):
             if gid not in self.database.prepared():
                 continue  # The manager's decision came while we ended an earlier one.
@@ -615,10 +616,10 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             await self.commit_or_abort(gid, Outcome(command))
 
     async def report_contradiction(self, gid: str, outcome: Outcome) -> None:
-        """Report a decision that contradicts what an operator decided here: a person must repair the damage.
+        """Report a decision that contradicts what an operator decided here: the data needs manual repair.
 
-        Only the manager's first answer is compared with the operator's decision, because a later answer can mislead.
-        Once all participants have confirmed a commit, the manager deletes its record, and would answer "abort".
+        Only the manager's first response is compared with the operator's decision, because a later one can mislead.
+        Once all participants have acknowledged a commit, the manager deletes its record, and would return "abort".
         """
         heuristic: str | None = self.store.get(f"heuristic/{gid}", str)
         if heuristic is None:

@@ -55,7 +55,7 @@ CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-ex
 """Errors that say that the data did not allow an operation."""
 
 BUSINESS_REFUSAL = (*CONDITION_FAILED, "abort")
-"""Errors that also cover a rule of the application, such as a lack of funds."""
+"""Errors that also cover a business rule, such as insufficient funds."""
 
 
 class WorkloadOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
@@ -73,7 +73,7 @@ class WorkloadOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True, k
     starts_with_first_fault: ClassVar[bool] = False
     """Whether there is an option `start`, whose default is the time of the first fault."""
     exclusive_shares: ClassVar[tuple[str, ...]] = ()
-    """Names of options that are shares of the same operations, and so must add up to at most 1."""
+    """Names of options that are fractions of the same operations, and so must add up to at most 1."""
 
     def __post_init__(self) -> None:
         shares = {name: getattr(self, name) for name in self.exclusive_shares}
@@ -82,10 +82,10 @@ class WorkloadOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True, k
             raise ValueError(f"{terms} add up to more than 1. Lower one of them.")
 
     def shares(self) -> dict[str, float]:
-        """Return the highest share of the load that each operation can have with these options.
+        """Return the highest fraction of the load that each operation can have with these options.
 
-        Only a share of 0 matters: it tells the validation of an experiment that clients never send this operation. An
-        operation that is not listed counts as sent.
+        Only a fraction of 0 matters: it tells the validation of an experiment that clients never send this operation.
+        An operation that is not listed counts as sent.
         """
         return {}
 
@@ -106,7 +106,7 @@ class Invocation(msgspec.Struct, frozen=True):
     probe: bool = False
     """Whether it only tests the system around a fault."""
     retries: int = 0
-    """How often it has been sent before."""
+    """How many times it has been sent before."""
     patience_s: float = 0
     """How much longer than `workload.timeout` its client waits."""
 
@@ -123,7 +123,7 @@ class Outcome(msgspec.Struct, frozen=True):
     value: Any = None
     """What the history shows for an operation that is ok."""
     error: list[Any] | None = None
-    """The error's name, optionally followed by a text."""
+    """The error's name, optionally followed by a message."""
     status: int = 0
     """The HTTP status of an error, or 0."""
     timer: TimerSetting | None = None
@@ -157,22 +157,22 @@ class Workload:
     operations: ClassVar[tuple[str, ...]]
     """The names of all operations, including those of the final reads."""
     idempotent: ClassVar[frozenset[str]] = frozenset()
-    """Operations that change nothing. If such an operation gets no answer, it counts as failed: it had no effect."""
+    """Read-only operations. If one gets no response, it counts as failed and not as indeterminate: it had no effect."""
     refusals: ClassVar[Refusals] = {}
-    """By operation, the errors with which a healthy system refuses it. Such an answer counts as available."""
+    """By operation, the errors with which a healthy system rejects it. Such a response counts as available."""
     ambiguous: ClassVar[frozenset[str]] = frozenset()
     """Operations whose effect no later read can identify, such as adding 1 to a counter.
 
     Whenever such an operation is indeterminate, the checks must accept a wider range of results. So clients send these
-    operations only one at a time to a node that has stopped answering.
+    operations only one at a time to a node that has stopped responding.
     """
     exhaustible = frozenset[str]()
-    """Operations that a healthy system may refuse for ever, because money or stock is used up. See control_run.py."""
+    """Operations that a healthy system may reject for ever, because money or stock is used up. See control_run.py."""
     exclusive: ClassVar[frozenset[str]] = frozenset()
     """Operations on something that only one client can hold, such as a lock.
 
-    A healthy system may refuse them for ever: the holder may be a client whose own answer was lost. So a refusal is no
-    sign of an outage, and a refused final read is not sent again.
+    A healthy system may reject them for ever: the holder may be a client whose own response was lost. So a rejection
+    does not indicate an outage, and a rejected final read is not retried.
     """
 
     swarm: ClassVar[dict[str, list[Any]]] = {}
@@ -250,7 +250,7 @@ class Workload:
         return [None if self.key_field is None else invocation.value[self.key_field]]
 
     def spread(self, *operations: Invocation) -> list[Invocation]:
-        """Assign the nodes in turn to the operations that name no node. Drop operations that the options turn off."""
+        """Assign nodes round-robin to the operations that name no node. Drop operations that the options turn off."""
         shares = self.options.shares()
         allowed = [operation for operation in operations if shares.get(operation.f, 1) > 0]
         return [
@@ -269,7 +269,7 @@ class Workload:
     """The runner sets this around a fault, so that the fault finds a lock held or a queue filled."""
 
     def race(self, count: int, random: Random) -> list[Invocation]:
-        """Return about `count` operations that conflict if they are sent at the same moment."""
+        """Return about `count` operations that conflict if they are sent concurrently."""
         operations = [self.next(client, random) for client in range(count)]
         return [operation for operation in operations if operation is not None]
 
@@ -320,11 +320,11 @@ class Workload:
         return [read for read in reads if read is not None]
 
     def retry(self, invocation: Invocation) -> Invocation | None:
-        """Return the operation to send after this one got an error or no answer, or None to give up."""
+        """Return the operation to send after this one got an error or no response, or None to give up."""
         return None
 
     def greeting(self, node: str) -> Body | None:
-        """Return a message body, without msg_id, that a node must answer after each start, before any operation."""
+        """Return a message body, without msg_id, that a node must respond to after each start, before any operation."""
         return None
 
     def outcome_of_missing_key(self, invocation: Invocation) -> Outcome | None:

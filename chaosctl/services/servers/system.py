@@ -7,12 +7,12 @@
 
 The adapter of each node holds one instance of the class. It runs the commands from `start`, calls `setup` (first start
 only), and polls `is_ready`. If the server is tested, the adapter then calls one method for each operation of a client,
-and asks `term_led` whether the node is the leader. Beside an application, it calls only `query`.
+and polls `term_led` to learn whether the node is the leader. Beside an application, it calls only `query`.
 
 An operation can end in three ways:
 
 - It returns: it has succeeded.
-- It raises Refused: it has certainly changed nothing, such as a compare-and-set that finds another value.
+- It raises Refused: it definitely had no effect, such as a compare-and-set that finds another value.
 - It raises anything else: it is *indeterminate*, so the checks allow that it took effect or that it did not. The next
   operation gets a new client.
 
@@ -44,14 +44,14 @@ READ_ONLY_OPERATIONS = ("read", "audit")
 """Operations that change nothing, so they are never indeterminate."""
 
 VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acquire": "token", "txn": "txn"}
-"""Operations that return a value, with its field in the answer to the client."""
+"""Operations that return a value, with its field in the response to the client."""
 
 
 class Refused(Exception):
-    """The operation was certainly not done. With `is_broken`, the client is not used again.
+    """The operation was rejected, and definitely had no effect. With `is_broken`, the client is not reused.
 
-    The default `code` counts as an outage. A healthy server that says no, as for a held lock, is PRECONDITION_FAILED.
-    After the default code, the client offers the operation to another node. `status` is as in `Operation`.
+    The default `code` counts as an outage. A rejection by a healthy server, as for a held lock, is PRECONDITION_FAILED.
+    After the default code, the client retries the operation on another node. `status` is as in `Operation`.
     """
 
     def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False, status: int = 0) -> None:
@@ -67,7 +67,7 @@ class NoConnection(Refused):
 
 
 class Indeterminate(Exception):
-    """The operation may have been done, or may still be done. `status` is as in `Operation`."""
+    """The operation may have taken effect, or may still do so. `status` is as in `Operation`."""
 
     def __init__(self, text: str = "", *, status: int = 0) -> None:
         super().__init__(text)
@@ -142,7 +142,7 @@ class SystemOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
 
 class System:
-    """A server that chaosctl can start. `timeout` is how long a client waits for an answer, in seconds."""
+    """A server that chaosctl can start. `timeout` is how long a client waits for a response, in seconds."""
 
     programs: ClassVar[dict[str, str]] = {}
     """Required programs, each with its Debian package. The first one provides the version."""
@@ -153,18 +153,18 @@ class System:
     ports: ClassVar[tuple[int, ...]]
     """Ports where a node listens."""
     workloads: ClassVar[tuple[str, ...]] = ()
-    """Supported workloads. The first is the default. Without any, the server can only stand beside an application."""
+    """Supported workloads. The first is the default. Without any, the server can only run beside an application."""
     queries: ClassVar[tuple[str, ...]] = ()
-    """The kinds of queries that `query` answers, such as "sql"."""
+    """The kinds of queries that `query` supports, such as "sql"."""
     actions: ClassVar[tuple[str, ...]] = ()
-    """Methods that take only a client, and do an administrator's step that is safe to repeat at any node."""
+    """Methods that take only a client, and run an administrative action that is safe to repeat on any node."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
     elects: ClassVar[bool] = True
     """With `term_led`: whether the nodes elect their leader, so that it gets the faults and checks of an election.
     A primary that others replace from outside does not step down by itself."""
     is_broker: ClassVar[bool] = False
-    """Whether it only passes messages on. Otherwise the replicas of a program are taken to share their data in it."""
+    """Whether it only forwards messages. Otherwise the replicas of a program are assumed to share their data in it."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
     """The shortest silence after which nodes consider a peer down.
 
@@ -181,11 +181,11 @@ class System:
     minimum_versions: ClassVar[dict[str, str]] = {}
     """Options that older servers lack, each with the first version that has it."""
     max_clients: ClassVar[int] = 64
-    """Operations under way at one node; more wait. PostgreSQL accepts only 100 connections."""
+    """The maximum number of operations in flight per node; others queue. PostgreSQL accepts only 100 connections."""
     environment: Mapping[str, str] = {}
     """More environment variables of the programs."""
     working_folder: str | None = None
-    """Where the programs start. Default: the node's data folder."""
+    """The working directory of the programs. Default: the node's data directory."""
 
     def __init__(self, node: ServerNode, options: Any, timeout: float) -> None:
         self.node = node
@@ -204,7 +204,7 @@ class System:
         raise NotImplementedError
 
     def connect(self) -> Any:
-        """Return a client of this node, for one operation at a time. It must never repeat a request by itself.
+        """Return a client of this node, for one operation at a time. It must never retry a request by itself.
 
         A hidden retry could apply one operation twice, and the checks would blame the server for that.
         """
@@ -218,7 +218,7 @@ class System:
         return True
 
     def term_led(self, client: Any) -> int | None:
-        """Return the term in which this node leads; None if it does not. Later leaders have higher terms."""
+        """Return the term in which this node is the leader; None if it is not. Later leaders have higher terms."""
         raise NotImplementedError
 
     def query(self, client: Any, query: Any) -> list[object]:
@@ -235,7 +235,7 @@ class System:
         raise NotImplementedError
 
     def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
-        """Return the method that does a client's request, and its arguments after the client."""
+        """Return the method that handles a client's request, and its arguments after the client."""
         method = getattr(self, operation["type"], None)
         if method is None:
             raise Refused(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
@@ -244,18 +244,18 @@ class System:
         return method, arguments
 
     def act(self, client: Any, name: str, timeout_s: float) -> None:  # noqa: ARG002 - the runner stops waiting.
-        """Do one of the `actions`."""
+        """Run one of the `actions`."""
         getattr(self, name)(client)
 
     def value_field(self, operation: str) -> str | None:
-        """Return the field of the answer that holds an operation's value, or None if it has no value."""
+        """Return the field of the response that holds an operation's value, or None if it has no value."""
         return VALUE_FIELDS.get(operation)
 
     def is_read_only(self, operation: str) -> bool:
         """Return whether an operation changes nothing, so that it may count as failed if its result is unknown."""
         return operation in READ_ONLY_OPERATIONS
 
-    # What chaosctl asks before a run.
+    # What chaosctl calls before a run.
 
     @classmethod
     def failure_timeout_with(cls, settings: Mapping[str, Any]) -> float:  # noqa: ARG003 - for subclasses.

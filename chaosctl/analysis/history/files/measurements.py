@@ -93,7 +93,7 @@ class MeasuredValue(msgspec.Struct):
 
     value: float | None
     samples: int = 0
-    """The number of observations that the value rests on."""
+    """The number of observations that the value is based on."""
     phase: str = "all"
     side: str = ""
     """The side of a partition. Here and in `f` (the operation) and `node`, the empty string means all of them."""
@@ -108,7 +108,7 @@ class MeasuredValue(msgspec.Struct):
 
     @property
     def bounds(self) -> list[float]:
-        """The least and the most that the run shows, or nothing if it is exact. `is_lower_bound` lifts the second."""
+        """The lower and upper bound, or an empty list if it is exact. With `is_lower_bound`, the upper one is void."""
         return list(self.extra.get("bounds", ()))
 
     @property
