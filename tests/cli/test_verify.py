@@ -51,7 +51,7 @@ def test_pass_says_how_far_it_holds():
     text = stdout_of("verify tcc.toml")
     stdout_of("report --html")
 
-    assert re.search(r"operations +timers +crashes +duplicates +slow syncs +states\n +1 +0 +0 +0 +0 +\d+", text)
+    assert re.search(r"operations +timers +crashes +duplicates +slow fsyncs +states\n +1 +0 +0 +0 +0 +\d+", text)
     for report in (text, Path("results/tcc/verify/verify.html").read_text()):
         for words in ("No violation within these bounds", "1. transfer", "atomic-commit", "held fixed"):
             assert words in report

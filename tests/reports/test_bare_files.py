@@ -114,7 +114,7 @@ def test_message_table_serves_while_its_broker_is_down():
 )
 def test_screen_says_why_no_standby_took_over(pattern, nodes, fault, reason):
     text = screen(pattern, fault, system=f"nodes = {nodes}")
-    assert re.search(f"There was no failover from .*{reason}", " ".join(text.split()))
+    assert re.search(f"No other node replaced .*{reason}", " ".join(text.split()))
 
 
 @pytest.mark.thorough

@@ -2,7 +2,7 @@
 
 For example:
 
-    There was no failover from n1. This standby waits for an operator's command "promote".
+    No other node replaced n1. This standby waits for an operator's command "promote".
     "partition" began after consensus: the value was already chosen, and nodes return it from memory.
 """
 
@@ -36,7 +36,7 @@ def why_no_failover(recording: Recording) -> Iterator[str]:
             continue
         leaders = {term.node for term in terms_of(recording) if term.end_ns >= faults[0].start_ns}
         if leaders == {leader}:
-            yield f"There was no failover from {leader}. {reason}"
+            yield f"No other node replaced {leader}. {reason}"
         else:  # The timeline shows a failover at another time.
             span = f"from {time_text(fault.start_ns)} to {time_text(fault.end_ns)}"
             yield f"{leader} could not be replaced {span}. {reason}"

@@ -27,6 +27,7 @@ PAST_TENSE = {
     "blocks": "blocked",
     "crash": "crashed",
     "crashes": "crashed",
+    "fail": "failed",
     "fails": "failed",
     "isolates": "isolated",
     "leaves": "left",

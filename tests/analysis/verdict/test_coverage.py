@@ -28,7 +28,7 @@ def causes(run, **options):
         ("!n1 past-network why=first; !n1 past-network why=second", "first"),
         ("!n1 command-failed why=broken; !n2 command-failed why=broken", "broken"),
         ("!n1 exited", None),
-        ("!n1 exited bug=KeyError", "ended n1 at 0.001 s: KeyError"),
+        ("!n1 exited bug=KeyError", "terminated n1 at 0.001 s: KeyError"),
         ("!n1 exited bug=KeyError; !n2 exited bug=KeyError; !n3 exited bug=KeyError", "s and 2 more times: KeyError"),
         ("!n1 inbox-full why=slow; !n1 inbox-full", "first at 0.001 s (slow). Halve workload.rate."),
         ("!n1 no-init-ok", "n1: it did not respond to init, first at 0.001 s."),

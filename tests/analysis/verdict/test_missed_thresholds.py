@@ -68,7 +68,7 @@ def test_a_latency_says_how_many_operations_timed_out_or_are_left_out():
     run = run_with(25, QUICK_ERROR).call(2000, *TIMEOUT, node="n2")
     timed_out, left_out = judge(run, "latency-p50", max=200).unanswered.split("; ")
     assert timed_out.startswith("1 operation timed out")
-    assert left_out.startswith("25 operations failed sooner")
+    assert left_out.startswith("25 operations failed faster")
 
 
 @pytest.mark.parametrize(

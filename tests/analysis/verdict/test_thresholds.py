@@ -62,7 +62,7 @@ def test_a_reason_gives_the_value_without_rounding_a_ratio_up(value, unit, keys,
     [
         ({}, 1, ">= 2 s is above"),
         ({}, 3, "At least 2 s: the run"),
-        ({"slow_errors": 1}, 3, "At least 2 s, but it may be more: 1 operation waited"),
+        ({"slow_errors": 1}, 3, "At least 2 s, but it may be more: 1 operation took longer"),
         ({"timed_out": 2}, 3, "At least 2 s, but it may be more: 2 operations timed out"),
     ],
 )

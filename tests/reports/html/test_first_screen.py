@@ -114,7 +114,7 @@ def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     run = store(builder, {"verdict": "pass"})
     length = downtime_rows(run)[0].number
     assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
-    assert next(facts_about_clients(run.recording)).text.endswith("for " + length.replace(">=", "at least"))
+    assert next(facts_about_clients(run.recording)).text.endswith("of " + length.replace(">=", "at least"))
 
 
 @pytest.mark.parametrize(("verdict", "as_expected"), [("fail", True), ("fail", False), ("unknown", False)])
