@@ -58,4 +58,4 @@ def test_commands_agree_on_the_name_of_a_pattern():
 def test_missing_file_or_own_folder_is_never_taken_for_a_built_in_experiment(command):
     assert "no such file" in str(CliRunner().invoke(app, [command, "raft.toml"]).exception)
     Path("raft").mkdir()
-    assert "folder" in str(CliRunner().invoke(app, [command, "raft"]).exception)
+    assert "directory" in str(CliRunner().invoke(app, [command, "raft"]).exception)
