@@ -118,33 +118,33 @@ class Recovery:
         Only the first outage is examined and recorded, because it decides the verdict.
         """
         since_ns = self.clock.now_ns()
-        unserved = await wait(timeout_ns)
-        if unserved and self.has_timed_out:
+        failures = await wait(timeout_ns)
+        if failures and self.has_timed_out:
             await self.restart_programs()
-            return unserved
+            return failures
 
         extra_ns = min(timeout_ns, MAX_WAIT_AFTER_RESTART_NS)
         # A failure that `is_required` proves the outage already. Any other proves it only if the restart helps.
-        may_be_late = unserved and not any(failure.is_required for failure in unserved)
+        may_be_late = failures and not any(failure.is_required for failure in failures)
         if may_be_late and self.programs:
-            unserved = await wait(extra_ns)
-        if not unserved:
+            failures = await wait(extra_ns)
+        if not failures:
             return []
 
         self.has_timed_out = True
         until_ns = self.clock.now_ns()
         was_stuck = await self.restart_programs() and not await wait(extra_ns)
         if was_stuck:
-            unserved = [replace(failure, is_required=True) for failure in unserved]
+            failures = [replace(failure, is_required=True) for failure in failures]
         self.journal.event(
             NotRecovered,
             since_ns=since_ns,
             until_ns=until_ns,
             timeout_ns=timeout_ns,
-            unserved=unserved,
+            unserved=failures,
             was_stuck=was_stuck,
         )
-        return unserved
+        return failures
 
     def describe_missing(self) -> str:
         """Return what a start or a recovery still waits for, such as "n3 to serve write"."""
@@ -194,17 +194,17 @@ class Recovery:
             return []  # A node has exited permanently. `wait_until_recovered` sees that too, and returns False.
 
         deadline_ns = self.clock.now_ns() + timeout_ns
-        if unserved := await self._under_load.probe_routes(self._silent_routes, timeout_ns):
-            return unserved
+        if failures := await self._under_load.probe_routes(self._silent_routes, timeout_ns):
+            return failures
 
         # Reading back also releases the locks. A delayed request may take a lock again afterwards, and that lock would
         # block the recovery. So we read back again for as long as something fails.
         while True:
             await self.read_back(deadline_ns)
             self.workload.is_holding = False
-            unserved = await self._under_load.probe_routes(self.health.unproven_routes, READ_BACK_INTERVAL_NS)
-            if not unserved or self.clock.now_ns() >= deadline_ns:
-                return unserved or await self._under_load.probe_keys(timeout_ns)
+            failures = await self._under_load.probe_routes(self.health.unproven_routes, READ_BACK_INTERVAL_NS)
+            if not failures or self.clock.now_ns() >= deadline_ns:
+                return failures or await self._under_load.probe_keys(timeout_ns)
             self.health.is_probing = True  # A sporadic failure during the read-back must not undo earlier successes.
 
     def _silent_routes(self) -> list[Route]:
@@ -266,11 +266,11 @@ class Recovery:
             reads = [self._redirect_to_leader(read) for read in pending]
             extra_reads = self._reads_to_find_leader(reads)
             # The extra reads do not count as progress, or they could prolong the wait for ever.
-            answers_before = self.clients.tally.final_answers + len(extra_reads)
+            completed_before = self.clients.tally.final_answers + len(extra_reads)
             self.clients.send_final_reads(reads + extra_reads)
             await self.clients.finish_all(next(pauses))
             pending = self._without_nodes(self.clients.final_reads.unanswered, self.members.may_stay_down)
-            if self.clients.tally.final_answers > answers_before:
+            if self.clients.tally.final_answers > completed_before:
                 deadline_ns = self.clock.now_ns() + timeout_ns
                 pauses = backoff()
             elif self.clock.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
@@ -303,8 +303,8 @@ class Recovery:
         rejected = next((read for read in reads if self.health.is_leader_unknown(self._route_of(read))), None)
         if rejected is None:
             return []
-        asked = {read.node for read in reads} | set(filter(self.members.may_stay_down, self.workload.nodes))
-        return [replace(rejected, node=node) for node in self.workload.nodes if node not in asked]
+        skipped = {read.node for read in reads} | set(filter(self.members.may_stay_down, self.workload.nodes))
+        return [replace(rejected, node=node) for node in self.workload.nodes if node not in skipped]
 
     def _fails_permanently(self, read: Invocation) -> bool:
         return self.health.routes[self._route_of(read)].error_name in PERMANENT_ERRORS

@@ -1,14 +1,14 @@
-"""How likely it is that a *streak*, several missed operations without an answer between them, arose by chance.
+"""How likely it is that a *streak*, several missed operations without a success between them, arose by chance.
 
 Five failures in a row have a chance of 0.05 ** 5 in a healthy system, so they show an outage. But if half of all
 operations fail, as with a dead shard, five in a row will fail sooner or later: in a run with 10 streaks, the chance is
 about 10 * 0.5 ** 5, or 0.3. Such a system is *degraded*, which is not an outage: see `degradation.py`.
 
-So we estimate from nearby streaks which share of the operations fails. Only comparable failures count:
+So we estimate the error rate from nearby streaks. Only comparable failures count:
 
 - Failures at the clients of one dead node do not explain failures at other clients.
 - Failures after one fault do not explain failures after the next fault.
-- Answers that are a little slow do not explain a long silence.
+- Responses that are a little slow do not explain a long silence.
 """
 
 from bisect import bisect_right
@@ -27,13 +27,13 @@ MIN_CHANCE = 0.001
 """A streak counts as an outage if the probability that it arose by chance is below this."""
 
 STRAY_CHANCE = 0.05
-"""The share of operations that even a healthy system may miss. So it takes `MIN_MISSED` in a row to show an outage."""
+"""The error rate that even a healthy system may have. So it takes `MIN_MISSED` in a row to show an outage."""
 
 MIN_MISSED = 3
 """The length of the shortest streak whose probability in a healthy system is below `MIN_CHANCE`."""
 
 NEARBY_GAPS = (10, 100)
-"""How many gaps on each side of a streak we look at, to estimate how well the system served at that time.
+"""How many gaps on each side of a streak we look at, to estimate the error rate at that time.
 
 Both numbers are tried. The smaller one suits a system that was degraded briefly, and the larger one rare errors.
 """
@@ -52,7 +52,7 @@ class Streak(NamedTuple):
     def weight_by_home(self) -> Counter[str]:
         """Return for how many failures the streak counts at the clients of each node.
 
-        One long hang says as much as several failures, so it brings a short streak up to `MIN_MISSED`.
+        One long hang is as much evidence as several failures, so it brings a short streak up to `MIN_MISSED`.
         """
         weights = Counter(call.home for call in self.calls)
         if self.begins_with_hang:
@@ -70,13 +70,13 @@ def may_be_chance(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: De
         if len(comparable) < MIN_STREAKS:
             continue
         others = [gap.missed for gap in comparable.values() if gap is not streak.gap]
-        # The keys are the numbers of the gaps, and gap n follows the nth answer.
-        share = _share_that_fails(others, answer_count=max(comparable) - min(comparable))
+        # The keys are the numbers of the gaps, and gap n follows the nth success.
+        error_rate = _share_that_fails(others, answer_count=max(comparable) - min(comparable))
 
         degraded_homes = {call.home for call in chain(*others)}
         weight_at_degraded = sum(weights[home] for home in degraded_homes)
         weight_at_healthy = weights.total() - weight_at_degraded
-        chance = share**weight_at_degraded * STRAY_CHANCE**weight_at_healthy
+        chance = error_rate**weight_at_degraded * STRAY_CHANCE**weight_at_healthy
         if not weight_at_healthy:
             chance *= len(gaps.with_misses)  # Each streak of the run could have grown that long.
         if chance >= MIN_CHANCE:
@@ -85,7 +85,7 @@ def may_be_chance(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: De
 
 
 def are_too_many_for_chance(failure_count: int, count: int, usual_share: float) -> bool:
-    """Return whether so many of `count` operations would hardly fail by chance. More than the usual share must have.
+    """Return whether chance hardly explains so many failures of `count`. Their ratio must exceed the usual one.
 
     This is the Chernoff bound on the tail of the binomial distribution.
     """
@@ -123,11 +123,11 @@ def _comparable_gaps(
 
 
 def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> float:
-    """Estimate the probability that an operation is missed, from streaks with `answer_count` answers between them."""
+    """Estimate the probability that an operation is missed, from streaks and the number of successes between them."""
     missed_count = sum(map(len, streaks))
     # A few errors that lie close together do not show a system in which most operations fail.
     count = missed_count + max(answer_count, min(NEARBY_GAPS))
-    # There are two estimates: the share of missed operations, and the share of answers that a streak follows. They
+    # There are two estimates: the ratio of missed operations, and the ratio of successes that a streak follows. They
     # agree if failures are independent. The second estimate is lower if the streaks are real outages.
-    share = min(missed_count / count, len(streaks) / answer_count)
-    return (share * count + MIN_MISSED) / (count + MIN_MISSED)  # A small sample may flatter, so we add a few failures.
+    error_rate = min(missed_count / count, len(streaks) / answer_count)
+    return (error_rate * count + MIN_MISSED) / (count + MIN_MISSED)  # Add failures, as small samples are noisy.

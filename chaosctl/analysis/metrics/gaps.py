@@ -36,8 +36,8 @@ class Gaps:
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
         self._demand = demand
-        answers = sorted((call for call in calls if call.is_answered), key=attrgetter("ended_ns"))
-        self._answers_ns = [call.ended_ns for call in answers]
+        successes = sorted((call for call in calls if call.is_answered), key=attrgetter("ended_ns"))
+        self._answers_ns = [call.ended_ns for call in successes]
         # If a fault came before the first operation, an outage may have begun with that fault.
         earlier_faults_ns = [time_ns for time_ns in demand.fault_starts_ns if time_ns < calls[0].due_ns]
         start_ns = max(demand.startup.end_ns, max(earlier_faults_ns, default=calls[0].due_ns))
@@ -52,8 +52,8 @@ class Gaps:
             if not self._is_missed(call, expected_ns, number):
                 continue
             if number not in self.with_misses:
-                ending_answer = answers[number] if number < len(answers) else None
-                self.with_misses[number] = Gap(*self._spans[number], missed=[], ending_answer=ending_answer)
+                next_success = successes[number] if number < len(successes) else None
+                self.with_misses[number] = Gap(*self._spans[number], missed=[], ending_answer=next_success)
             self.with_misses[number].missed.append(call)
 
     def spans_without_misses(self) -> list[Span]:

@@ -1,7 +1,7 @@
-"""Which operations met a cluster that was still starting. Metrics leave them out, because a start is no outage.
+"""Which operations reached a cluster that was still starting. Metrics exclude them: startup is not an outage.
 
-If a cluster elects its first leader and gives its first answer at 0.3 s, the startup ends there, and the failed
-operations that were due earlier do not count. If a fault or an overload begins before the first answer, the startup
+If a cluster elects its first leader and serves its first request at 0.3 s, the startup ends there, and the failed
+operations that were due earlier do not count. If a fault or an overload begins before the first success, the startup
 ends with that, because later failures may have this other cause.
 """
 
@@ -16,7 +16,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 
 MAX_STARTUP_SHARE = 0.5
-"""The share of `duration` that a cluster may take to start. A longer start counts as unavailability."""
+"""The fraction of `duration` that a cluster may take to start. A longer start counts as unavailability."""
 
 
 class Startup(NamedTuple):
@@ -34,26 +34,26 @@ NO_STARTUP = Startup(end_ns=0, left_out=frozenset())
 def find_startup(recording: Recording, calls: Sequence[Call], phases: Phases) -> Startup:
     """Return the startup that these operations show. A conflict over a lock is never blamed on it."""
     calls = without_lock_conflicts(recording, calls)
-    first_answer = min((call for call in calls if call.is_in_time), key=attrgetter("ended_ns"), default=None)
-    first_answer_ns = first_answer.ended_ns if first_answer else phases.end_ns
-    end_ns = min([first_answer_ns, *_starts_of_other_causes_ns(recording, phases)])
+    first_success = min((call for call in calls if call.is_in_time), key=attrgetter("ended_ns"), default=None)
+    first_success_ns = first_success.ended_ns if first_success else phases.end_ns
+    end_ns = min([first_success_ns, *_starts_of_other_causes_ns(recording, phases)])
     if end_ns > MAX_STARTUP_SHARE * phases.duration_ns:
         return NO_STARTUP
 
     early = [call for call in calls if call.due_ns < end_ns]
-    failed, moved_on = set(), set()
+    failed, retried = set(), set()
     for call in early:
-        if end_ns < first_answer_ns and call.ended_ns >= end_ns:
-            continue  # It was still under way when the fault or the overload began, which may have made it fail.
+        if end_ns < first_success_ns and call.ended_ns >= end_ns:
+            continue  # It was still in flight when the fault or the overload began, which may have made it fail.
         if not call.is_in_time:
             failed.add(call.invoked.index)
         elif call.last.refused_by:
-            moved_on.add(call.invoked.index)
+            retried.add(call.invoked.index)
 
-    # A client that is refused may move on to another node, and so get through the startup without a failure. We then
-    # recognize the startup by the node that gave the first answer: it had refused an early operation.
-    if first_answer and any(first_answer.node in call.last.refused_by for call in early):
-        return Startup(end_ns, frozenset(failed | moved_on))
+    # A client whose request is rejected may retry on another node, and so get through the startup without a failure. We
+    # then recognize the startup by the node with the first success: it had rejected an early operation.
+    if first_success and any(first_success.node in call.last.refused_by for call in early):
+        return Startup(end_ns, frozenset(failed | retried))
     return Startup(end_ns, frozenset(failed)) if failed else NO_STARTUP
 
 

@@ -1,7 +1,7 @@
 """How long operations take without faults, so that metrics can tell which ones a fault has slowed down.
 
-Healthy nodes differ, because a follower has to ask its leader first. If a write usually takes 2 ms at the leader and
-5 ms at a follower, then the slower node sets the limit for both: a write is *slow* if it takes more than 20 ms.
+Healthy nodes differ, because a follower has to contact its leader first. If a write usually takes 2 ms at the leader
+and 5 ms at a follower, then the slower node sets the limit for both: a write is *slow* if it takes more than 20 ms.
 """
 
 from statistics import median_low
@@ -12,7 +12,7 @@ from chaosctl.analysis.history.phases import BEFORE, FAULTS, Phases
 from chaosctl.analysis.history.records import NOT_SENT
 
 SLOW_FACTOR = 4
-"""An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
+"""A response is slow if it takes this many times the median latency of its kind of operation without faults."""
 
 
 class Route(NamedTuple):
@@ -23,7 +23,7 @@ class Route(NamedTuple):
 
 
 class UsualLatencies:
-    """The median latency of each route without faults. It is unknown if the route gave no answer in that time."""
+    """The median latency of each route without faults. It is unknown if the route had no success in that time."""
 
     def __init__(self, calls_by_route: dict[Route, list[Call]], phases: Phases) -> None:
         self._ns_by_route: dict[tuple[str, str], int] = {}
@@ -39,7 +39,7 @@ class UsualLatencies:
         return self._ns_by_route.get((f, call.home)) or self._slowest_ns_by_f.get(f, 0)
 
     def expected_answer_ns(self, call: Call) -> int:
-        """Return when a healthy system would have answered."""
+        """Return when a healthy system would have responded."""
         sent_ns = call.due_ns if call.error == NOT_SENT else call.invoked.time
         return sent_ns + self.latency_ns(call)
 
@@ -48,25 +48,25 @@ class UsualLatencies:
         return call.elapsed_ns > SLOW_FACTOR * self._slowest_ns_by_f.get(call.invoked.f, 0)
 
     def was_surely_slow_at(self, call: Call, time_ns: int) -> bool:
-        """Return whether an operation under way was already slow at a time. If the limit is unknown, no wait counts."""
+        """Return whether an operation in flight was already slow at a time. If the limit is unknown, no wait counts."""
         usual_ns = self._slowest_ns_by_f.get(call.invoked.f)
         return usual_ns is not None and time_ns - call.due_ns > SLOW_FACTOR * usual_ns
 
 
 def _median_without_faults_ns(calls: list[Call], phases: Phases) -> int | None:
-    """Return the median latency of the answers while no fault was active, if there were any.
+    """Return the median latency of successful operations while no fault was active, if there were any.
 
-    An outage may go on long after its fault has ended, and its slow answers would raise this median. So we cap the
-    value at the median latency before the first fault. If no answer came before the first fault, the cap is the median
-    of the faster half of the answers.
+    An outage may continue long after its fault has ended, and its slow responses would raise this median. So we cap the
+    value at the median latency before the first fault. If nothing succeeded before the first fault, the cap is the
+    median of the faster half of the responses.
     """
     phase_at = phases.phase_at
-    answers = [call for call in calls if call.is_in_time]
-    calm = [call for call in answers if FAULTS not in (phase_at(call.due_ns), phase_at(call.ended_ns))]
-    if not calm:
+    successes = [call for call in calls if call.is_in_time]
+    fault_free = [call for call in successes if FAULTS not in (phase_at(call.due_ns), phase_at(call.ended_ns))]
+    if not fault_free:
         return None
-    calm_ns = sorted(call.elapsed_ns for call in calm)
-    before_ns = [call.elapsed_ns for call in calm if phase_at(call.ended_ns) == BEFORE]
-    faster_half_ns = calm_ns[: len(calm) // 2 + 1]
+    fault_free_ns = sorted(call.elapsed_ns for call in fault_free)
+    before_ns = [call.elapsed_ns for call in fault_free if phase_at(call.ended_ns) == BEFORE]
+    faster_half_ns = fault_free_ns[: len(fault_free) // 2 + 1]
     cap_ns = median_low(before_ns or faster_half_ns)
-    return min(median_low(calm_ns), cap_ns)
+    return min(median_low(fault_free_ns), cap_ns)

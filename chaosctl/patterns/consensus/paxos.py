@@ -245,18 +245,18 @@ class Proposer(Role["PaxosOptions"]):
     @only_in_play
     def variables(self) -> dict[str, Any]:
         proposal = None
-        answered = None
+        responded = None
         if self.phase == PREPARING:
             value = self.waiting[0].value if self.waiting else None
             proposal = f"{value} in ballot {ballot_text(self.ballot)}"
-            answered = sorted(self.promises)
+            responded = sorted(self.promises)
         elif self.phase == ACCEPTING:
             proposal = f"{self.value} in ballot {ballot_text(self.ballot)}"
-            answered = sorted(self.accepted_by)
+            responded = sorted(self.accepted_by)
         label = "promises from" if self.phase == PREPARING else "accepted by"
         return {
             "proposes": proposal,
-            label: answered,
+            label: responded,
             "resend": shapes.Countdown(None if self.phase == IDLE else self.retransmit),
             "next ballot": shapes.Countdown(self.on_refused),
         }
@@ -280,10 +280,10 @@ class Proposer(Role["PaxosOptions"]):
         proposers = self.placement["proposer"]
         for other in proposers[: proposers.index(self.node_id)]:
             try:
-                answer = await self.rpc(other, Propose(value=propose.value), self.options.proposer_timeout, ProposeOk)
+                response = await self.rpc(other, Propose(value=propose.value), self.options.proposer_timeout, ProposeOk)
             except RpcError:
                 continue  # It is down, isolated or preempted: the next one may do better.
-            await self.reply(propose, answer)
+            await self.reply(propose, response)
             return True
         return False
 
@@ -336,9 +336,9 @@ class Proposer(Role["PaxosOptions"]):
             self.emit(ChosenSeen(ballot=self.ballot, value=self.value))
             waiting = self.waiting
             self.waiting = []
-            answer = ProposeOk(value=self.chosen)
+            response = ProposeOk(value=self.chosen)
             for propose in waiting:
-                await self.reply(propose, answer)
+                await self.reply(propose, response)
 
     def phase_1_quorum(self) -> int:
         """Return how many acceptors must promise."""
@@ -373,9 +373,9 @@ class Proposer(Role["PaxosOptions"]):
 
     async def tell_acceptors(self, body: Prepare | Accept) -> None:
         """Send a request to each acceptor that has not responded to it."""
-        answered = self.promises if isinstance(body, Prepare) else self.accepted_by
+        responded = self.promises if isinstance(body, Prepare) else self.accepted_by
         for acceptor in self.placement["acceptor"]:
-            if acceptor not in answered:
+            if acceptor not in responded:
                 await self.send(acceptor, body)
 
 

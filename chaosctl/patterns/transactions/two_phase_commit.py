@@ -345,14 +345,14 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
 
     async def proceed(self, transaction: Transaction) -> None:
         """Send the next participant its work, or begin phase 1 after the last. Abort if a response times out."""
-        answered = list(transaction.worked.values())
+        responses = list(transaction.worked.values())
         if transaction.work:
             await self.send(*transaction.work.pop(0))  # A participant and its work.
         else:
-            for worked in answered:
+            for worked in responses:
                 await self.reply(worked, Prepare(gid=transaction.gid))
         await self.sleep(self.options.vote_timeout)
-        has_proceeded = len(transaction.worked) != len(answered)  # Then a later call watches the next timeout.
+        has_proceeded = len(transaction.worked) != len(responses)  # Then a later call watches the next timeout.
         if transaction.state == State.VOTING and not has_proceeded:
             why = "not all votes came in time"
             await self.abort(transaction, why, Cause.PARTICIPANT_TIMEOUT, self.timer("vote_timeout"))
@@ -502,8 +502,8 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
             self.emit(WorkUndone(gid=work.gid))
         except LockTimeout as timeout:
             await self.refuse(work, "a row is locked", Cause.LOCK_TIMEOUT, timeout.timer)
-        except RpcError as refusal:
-            await self.refuse(work, refusal.text, cause_of(refusal), refusal.timer)
+        except RpcError as rejection:
+            await self.refuse(work, rejection.text, cause_of(rejection), rejection.timer)
         finally:
             self.open_branches.discard(work.gid)
 

@@ -82,13 +82,13 @@ class Counterexample(msgspec.Struct, kw_only=True):
     until: int
     """Index of the last row of the prefix."""
     stuck: int
-    """Invocation of the operation with the wrong answer: the one that ends at `until`, or an earlier stale read."""
+    """Invocation of the operation with the wrong result: the one that ends at `until`, or an earlier stale read."""
     involved: list[int] = []
     """Invocations that remain after shrinking the prefix."""
     order: list[LinearizationStep] = []
     """A valid order of the prefix without its last row."""
     instead: list[str] = []
-    """Answers that would have been valid for `stuck`, as JSON."""
+    """Results that would have been valid for `stuck`, as JSON."""
     missed: int | None = None
     """Invocation of the write that `stuck` should have seen."""
 
@@ -127,7 +127,7 @@ Each is the name of a metric, except "unreplicated-writes": those that the leade
 
 
 class Harm(msgspec.Struct, frozen=True):
-    """What a pass of a check rules out. A check declares it as `harm = Harm("lock held twice")`.
+    """The anomaly that a passing check rules out. A check declares it as `harm = Harm("lock held twice")`.
 
     It does not describe a failure, because one check can fail in several ways. Each finding states its own `Damage`.
     """
@@ -137,16 +137,16 @@ class Harm(msgspec.Struct, frozen=True):
     counted_as: tuple[str, ...] = ()
     """The counts that the check forbids, such as "lost-writes". If it fails, reports give each that is above 0."""
     is_main: bool = True
-    """Whether this is the harm that the workload mainly tests for, as "lock held twice" is for a lock.
+    """Whether this is the anomaly that the workload mainly tests for, as "lock held twice" is for a lock.
 
-    After a pass, reports say that this harm did not occur before they say "no write lost".
+    After a pass, reports say that this anomaly did not occur before they say "no write lost".
     """
     is_outage: bool = False
-    """Whether clients only go unserved, so that the check says nothing about consistency."""
+    """Whether it affects only availability, so that the check says nothing about consistency."""
 
 
 class Damage(msgspec.Struct, frozen=True):
-    """What one finding has damaged, and how much: `Damage(10, "unit of money", "created")`."""
+    """The impact of one finding on the data: `Damage(10, "unit of money", "created")`."""
 
     amount: int | float
     unit: str
@@ -154,9 +154,9 @@ class Damage(msgspec.Struct, frozen=True):
     effect: str
     """What happened to these units, such as "created", "lost" or "applied twice"."""
     out_of: int | None = None
-    """How many units could have been damaged, if that is known."""
+    """How many units could have been affected, if that is known."""
     is_lower_bound: bool = False
-    """Whether more may be damaged, for example because the check stops at its first counterexample."""
+    """Whether more may be affected, for example because the check stops at its first counterexample."""
     times_ns: tuple[int, ...] = ()
     """When the cases happened, if the run shows that. For a lost write, this is the time of its acknowledgement."""
     counted_as: tuple[CountedHarm, ...] = ()
@@ -172,7 +172,7 @@ class Damage(msgspec.Struct, frozen=True):
         out_of: int | None = None,
         counted_as: tuple[CountedHarm, ...] = (),
     ) -> "Damage":
-        """Return the damage that has one case at each of these times. Of very many times, it keeps an even sample."""
+        """Return the damage that has one case at each of these times. Very long lists of times are downsampled."""
         ordered = sorted(times_ns)
         step = max(1, math.ceil(len(ordered) / MAX_DAMAGE_TIMES))
         return cls(len(ordered), unit, effect, out_of, times_ns=tuple(ordered[::step]), counted_as=counted_as)
@@ -187,7 +187,7 @@ class Damage(msgspec.Struct, frozen=True):
 
 
 class Incident(msgspec.Struct, frozen=True):
-    """What the example of a finding is about. Findings with equal incidents describe the same thing."""
+    """What a finding's example is about. Findings with equal incidents describe the same thing."""
 
     kind: str
     """A noun, such as "transfer", "order", "task", "term" or "slot"."""
@@ -222,7 +222,7 @@ class ComparedValue(msgspec.Struct, frozen=True):
 
 
 class ComparedData(msgspec.Struct, frozen=True):
-    """The data that a check expected and found, as a table of a few rows with a title such as "Final balances"."""
+    """A check's expected and actual data, as a table of a few rows with a title such as "Final balances"."""
 
     title: str
     rows: tuple[ComparedValue, ...]
@@ -254,7 +254,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     cycle: Cycle | None = None
     """The dependency cycle between transactions, for the drawing."""
     overdue: Overdue | None = None
-    """What the check still waited for, if it found something that has not happened yet but still may."""
+    """What the check was still waiting for, if it found a possible liveness violation."""
     rank: Rank = Rank.PROTOCOL
     is_suspected: bool = False
     """The check found something, but the run was too short or too disturbed to call it a failure."""
@@ -265,15 +265,15 @@ class CheckResult(msgspec.Struct, frozen=True):
     why_without_advice: str = ""
     """If `why` ends with advice: the text before it."""
 
-    # What reports need to know about the harm.
+    # What reports need to know about the impact.
     damage: tuple[Damage, ...] = ()
     """What this finding has damaged. It is empty if only a rule of the protocol was broken, or progress is missing."""
     incident: Incident | None = None
     """What `why` and the evidence are about, if that has an ID."""
     comparison: ComparedData | None = None
-    """The expected and the found data, if the finding has such values."""
+    """The expected and the actual data, if the finding has such values."""
     harm: Harm | None = None
-    """What a pass of this check rules out, if the check declares that."""
+    """The anomaly that a pass of this check rules out, if the check declares that."""
     tells_loss: bool = False
     """Whether `why` and the evidence already describe lost writes, so that reports need not describe them again."""
     has_exits: bool = False
@@ -284,7 +284,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The median and the longest time until all reads of a set had an element."""
 
     def with_damage(self, *damage: Damage) -> "CheckResult":
-        """Return this finding with what it has damaged. An amount of 0 is left out."""
+        """Return this finding with its impact on the data. An amount of 0 is omitted."""
         return msgspec.structs.replace(self, damage=tuple(each for each in damage if each.amount))
 
     def about(self, kind: str, identifier: object) -> "CheckResult":
@@ -292,7 +292,7 @@ class CheckResult(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, incident=Incident(kind, str(identifier)))
 
     def with_comparison(self, title: str, *rows: ComparedValue) -> "CheckResult":
-        """Return this finding with a table of the expected and the found data."""
+        """Return this finding with a table of the expected and the actual data."""
         return msgspec.structs.replace(self, comparison=ComparedData(title, rows))
 
     def with_advice(self, advice: str) -> "CheckResult":
@@ -328,11 +328,11 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     why_without_advice: str = ""
     """If `why` ends with advice: the text before it."""
     unanswered: str = ""
-    """For a latency: how the operations without an answer were counted, if there were any."""
+    """For a latency: how the failed operations were counted, if there were any."""
     evidence: list[Evidence] = []
-    """If operations missed the threshold: how many, and then a sentence for each way in which they ended."""
+    """If operations failed the threshold: how many, and then a sentence for each way in which they ended."""
     is_suspected: bool = False
-    """The threshold was missed, but a busy machine may be to blame."""
+    """The threshold was not met, but a busy machine may be to blame."""
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
 
