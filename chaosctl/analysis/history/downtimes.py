@@ -74,9 +74,20 @@ def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:
     return subtract_spans(span, pauses)
 
 
+@cached_per_recording
+def disk_losses_ns(recording: Recording) -> dict[str, list[int]]:
+    """Return the times of the crashes that erased fsynced data, in order, for each node that had one."""
+    losses_ns: dict[str, list[int]] = {}
+    for start in events_of(recording, Started):
+        if start.wiped or start.lost_syncs:
+            deaths_ns = [each.died_ns for each in downtimes_of(recording)[start.node] if each.started_ns == start.time]
+            losses_ns.setdefault(start.node, []).append(min(deaths_ns, default=start.time))
+    return losses_ns
+
+
 def nodes_with_disk_loss(recording: Recording) -> set[str]:
-    """Return the nodes on which a fault erased data that they had synced."""
-    return {start.node for start in events_of(recording, Started) if start.wiped or start.lost_syncs}
+    """Return the nodes on which a fault erased fsynced data."""
+    return set(disk_losses_ns(recording))
 
 
 def own_exits(recording: Recording) -> list[Exited]:

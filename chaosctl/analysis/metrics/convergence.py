@@ -34,7 +34,7 @@ from chaosctl.analysis.metrics.metric import (
     longest_part_s,
 )
 from chaosctl.analysis.metrics.needs import READS, WRITES, AnyOf
-from chaosctl.analysis.metrics.transfers import transfers_of
+from chaosctl.analysis.metrics.transfers import partial_commit_intervals
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -49,6 +49,7 @@ class ConvergenceTime:
     - A store that is checked for linearizability gets exactly 0, if no read missed a write and it reports no versions.
     - Without versions, the bounds follow a write from the grace period only until the load ends, or its last miss.
     - A transfer is timed from its first commit to its last. Duplicates do not count.
+    - A commit that a disk has lost is timed from the crash until the node commits it again.
     - An order is timed until it is settled, and damaged data until it is repaired.
     - A phase counts only its own part of the time. If a fault ends at 2.3 s in this example, `after` gets 0.1 s.
     - The value is a lower bound if a write never became visible.
@@ -66,7 +67,7 @@ class ConvergenceTime:
         """Return the longest time per phase; nothing if no write could be observed."""
         writes = _write_lags(observed)
         lags = [write.at_least for write in writes]
-        lags += [*_transfer_lags(observed), *_order_lags(observed), *_repair_lags(observed)]
+        lags += [*partial_commit_intervals(observed), *_order_lags(observed), *_repair_lags(observed)]
         if not lags:
             return []
 
@@ -187,11 +188,6 @@ def _hidden_lags(recording: Recording) -> list[Interval]:
         for read in visibility_of(recording).reads
         if read.oldest_hidden
     ]
-
-
-def _transfer_lags(observed: Observed) -> list[Interval]:
-    """Return for each transfer the time from its first commit to its last."""
-    return [transfer.partly_committed for transfer in transfers_of(observed)]
 
 
 def _order_lags(observed: Observed) -> list[Interval]:

@@ -17,12 +17,13 @@ Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels"
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.calls import Call, successful_calls
+from chaosctl.analysis.history.downtimes import disk_losses_ns
 from chaosctl.analysis.history.event_types.transactions import Committed
-from chaosctl.analysis.history.events import was_emitted
+from chaosctl.analysis.history.events import group_by_node, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.transactions import DistributedTransaction, transactions_of, transfer_id_of
@@ -107,6 +108,21 @@ def transfers_of(observed: Observed) -> Iterator[Transfer]:
             partly_committed=observed.interval(min(times_ns), completed_ns),
             undone_ns=min((event.time for event in compensating_commits), default=None),
         )
+
+
+def partial_commit_intervals(observed: Observed) -> list[Interval]:
+    """Return each interval in which a transfer was committed on only some of its nodes."""
+    return [*(transfer.partly_committed for transfer in transfers_of(observed)), *_erased_commits(observed)]
+
+
+def _erased_commits(observed: Observed) -> Iterator[Interval]:
+    """Yield the time from each crash that erased a commit until the node committed that transaction again."""
+    losses_ns = disk_losses_ns(observed.recording)
+    for transaction in transactions_of(observed.recording).values():
+        for node, commits in group_by_node(transaction.events_of_type(Committed)).items():
+            for earlier, later in pairwise(commits):
+                if between_ns := [ns for ns in losses_ns.get(node, ()) if earlier.time <= ns <= later.time]:
+                    yield observed.interval(between_ns[0], later.time)
 
 
 def _first_commits(transaction: DistributedTransaction) -> list[Committed]:

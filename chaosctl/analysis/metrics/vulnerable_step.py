@@ -22,7 +22,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import transactions_of
 from chaosctl.analysis.metrics.metric import Interval, Observed
 from chaosctl.analysis.metrics.transactions import doubts_by_node
-from chaosctl.analysis.metrics.transfers import transfers_of
+from chaosctl.analysis.metrics.transfers import partial_commit_intervals
 from chaosctl.experiment.targets import RandomOf, target_entries
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.pattern import VulnerableStep
@@ -84,7 +84,7 @@ def describe_misses(by_seed: Sequence[MissedStep | None]) -> str:
 def _waits(step: VulnerableStep, observed: Observed) -> list[Interval]:
     """Return the times that transactions spent at the step. Its metric is the longest of them."""
     if step.metric == "convergence-time":
-        return [transfer.partly_committed for transfer in transfers_of(observed)]
+        return partial_commit_intervals(observed)
     waits = []
     for doubts in doubts_by_node(observed).values():
         waits += doubts

@@ -36,6 +36,13 @@ def test_a_partial_read_is_fractured_and_dirty_if_compensated(commits, audit_ms,
     assert (run.value("fractured-reads"), run.value("dirty-reads")) == (fractured / 2, dirty / 2)
 
 
+@pytest.mark.parametrize(("disk", "expected_s"), [({}, 0.4), ({"wiped": True}, 1.5), ({"lost_syncs": 1}, 1.5)])
+def test_a_second_commit_delays_convergence_only_if_the_disk_had_lost_the_first(disk, expected_s):
+    run = run_with_commits(TWO_STEPS).event(2000, "n2", "killed", "runner")
+    run.event(3000, "n2", "started", "runner", **disk).event(3500, "n2", "committed", gid="g")
+    assert run.value("convergence-time") == pytest.approx(expected_s)
+
+
 def test_redeliveries_duplicates_and_dead_letters_are_counted():
     run = RunBuilder().event(100, "n1", "message_stored", message="g").event(110, "n1", "checked", gid="g")
     run.event(120, "n1", "redelivered", message="g", nth=1).event(130, "n2", "absorbed", gid="g")
