@@ -89,6 +89,16 @@ def test_a_download_stays_red_whatever_the_times_of_its_files(commands, go_to_la
 
 
 @pytest.mark.thorough
+def test_a_report_keeps_the_caret_of_an_input_error_below_its_place():
+    write({"typo.toml": 'duration = "1s"\nsystem.pattern = "rafft"'})
+    run_chaosctl("run --simulate chaos/a.toml")
+    with pytest.raises(BadInput):
+        run_chaosctl("run --simulate typo.toml chaos/a.toml")
+    source, carets = (line for line in run_chaosctl("report").splitlines() if " | " in line)
+    assert source.index('"rafft"') == carets.index("^")
+
+
+@pytest.mark.thorough
 @pytest.mark.processes
 def test_a_download_stays_red_if_a_program_did_not_start(go_to_laptop):
     write({"dead.toml": 'duration = "1s"\nsystem = { command = ["false"], nodes = 1 }\nworkload.kind = "echo"'})
