@@ -198,6 +198,10 @@ class FaultTable(TableModel):
     def is_failover(self) -> bool:
         return self.awaited_leadership() == TAKEOVER
 
+    def is_clean_stop(self) -> bool:
+        """Return whether the fault shuts its target down gracefully, as a deployment does."""
+        return False
+
     def stepwise_only_keys(self) -> list[str]:
         """Return the keys that this fault sets, and that have an effect only in a `stepwise` run."""
         keys = []

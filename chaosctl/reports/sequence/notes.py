@@ -16,7 +16,6 @@ from chaosctl.analysis.history.downtimes import own_exits
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
-from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
@@ -105,8 +104,7 @@ class Notes:
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
             events = [event.row for event in self._excerpt.logs.events]
-            is_clean_stop = isinstance(row.fault, Crash) and row.fault.stop_kind == "clean stop"
-            words = "SIGTERM" if is_clean_stop else style.start_words
+            words = "SIGTERM" if row.fault.is_clean_stop() else style.start_words
             text = printable(words + circumstances_of(row, events))
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
 

@@ -60,7 +60,7 @@ def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckRes
         if action_behind(cause, recording):
             return ""  # The crash may only have brought out the damage of an administrator's action.
         crashes.append(cause.row.fault)
-    if all(crash.signal == "TERM" for crash in crashes):
+    if all(crash.is_clean_stop() for crash in crashes):
         return ""  # Only clean stops did damage. The data has survived each kill, so the design means to keep it.
     return _strictest_promise(recording, crashes)
 
@@ -78,8 +78,7 @@ def _has_clean_stop_kept_data(recording: Recording) -> bool:
     if len(steps) < 2 or not losses:
         return False
     previous, stop = steps[-2], steps[-1].faults[-1].row
-    is_clean = isinstance(stop.fault, Crash) and stop.fault.stop_kind == "clean stop"
-    if not is_clean or set(stop.targets) != set(recording.info.nodes):
+    if not stop.fault.is_clean_stop() or set(stop.targets) != set(recording.info.nodes):
         return False
     return all(loss.write.ended_ns < previous.end.time for loss in losses)
 

@@ -106,5 +106,5 @@ def _clean_stops(recording: Recording) -> Iterator[tuple[RecordedStep, Crash]]:
     """Yield the steps whose only fault is a SIGTERM."""
     for step in recorded_steps(recording):
         fault = step.faults[0].row.fault
-        if len(step.faults) == 1 and isinstance(fault, Crash) and fault.signal == "TERM":
+        if len(step.faults) == 1 and isinstance(fault, Crash) and fault.is_clean_stop():
             yield step, fault

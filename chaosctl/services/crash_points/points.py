@@ -16,7 +16,6 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.node.file_points import FileStep
 from chaosctl.services.crash_points.chain import ANY_MOMENT, CLEAN_STOP, CrashChain, PlannedCrash
-from chaosctl.services.experiment.step import is_clean_stop
 
 
 class CrashPoint(NamedTuple):
@@ -96,5 +95,5 @@ def _with_fault(chain: CrashChain, fault: Fault) -> CrashChain:
         return chain._replace(action=chain.action or fault.command)
     if not isinstance(fault, Crash):
         return chain
-    crash = CLEAN_STOP if is_clean_stop(fault) else PlannedCrash(fault.file_point)
+    crash = CLEAN_STOP if fault.is_clean_stop() else PlannedCrash(fault.file_point)
     return chain.followed_by(crash, is_power_cut=fault.disk == POWER_CUT)

@@ -31,7 +31,7 @@ from chaosctl.runner.recording.clock import POLL_NS
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.deployment.majority import Majority
 from chaosctl.services.deployment.sole_copy import SoleCopy
-from chaosctl.services.experiment.step import FaultStep, is_clean_stop
+from chaosctl.services.experiment.step import FaultStep
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 POINT_WAIT_NS = 8 * NS_PER_S
@@ -131,7 +131,7 @@ class PointStep:
             if has_later_stop and not crash.file_point:
                 self._clients.open_loop.is_paused = True
                 await self._clients.finish_earlier_operations()
-            if is_clean_stop(crash) or crash.file_point.startswith(STOP):
+            if crash.is_clean_stop() or crash.file_point.startswith(STOP):
                 planned = await self._stop(crash, stop, last_crash)
             else:
                 planned = await self._crash(crash, action, last_crash)
@@ -228,10 +228,10 @@ def _crashes_in(chain: list[FaultTable]) -> Iterator[_ChainedCrash]:
             fault,
             action=previous if isinstance(previous, Operator) else None,
             stop=previous if previous and _is_stop_interrupted_by(previous, fault) else None,
-            has_later_stop=any(map(is_clean_stop, later)),
+            has_later_stop=any(each.is_clean_stop() for each in later),
         )
 
 
 def _is_stop_interrupted_by(fault: FaultTable, crash: FaultTable) -> bool:
     """Return whether a fault is a clean stop, within which the crash has its point."""
-    return is_clean_stop(fault) and crash.file_point.startswith(STOP)
+    return fault.is_clean_stop() and crash.file_point.startswith(STOP)

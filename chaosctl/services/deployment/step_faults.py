@@ -21,7 +21,7 @@ from chaosctl.services.deployment.majority import Majority
 from chaosctl.services.deployment.step_fitting import length_ns_of, must_be_noticed, with_length
 from chaosctl.services.deployment.step_load import SETTLE_NS, StepLoad
 from chaosctl.services.experiment.model import ServiceExperiment
-from chaosctl.services.experiment.step import FaultStep, is_clean_stop
+from chaosctl.services.experiment.step import FaultStep
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 MAX_RESTART_NS = 10 * NS_PER_S
@@ -72,7 +72,7 @@ class StepFaults:
 
     async def _run_alone(self, fault: FaultTable) -> None:
         """Apply a fault, and wait until it has ended."""
-        if is_clean_stop(fault) and fault.when is None:
+        if fault.is_clean_stop() and fault.when is None:
             await self._load.write_around_clean_stop(self._schedule.resolve(fault.target or []))
         elif isinstance(fault, Crash) and fault.when is None:
             await self._load.write_just_before_crash()

@@ -69,7 +69,7 @@ class FaultStep(NamedTuple):
         """Whether this step has a crash at a point, or ends with a clean stop right after a restart."""
         if any(isinstance(fault, Crash) and fault.file_point and fault.target for fault in self.faults):
             return True
-        if self.second and is_clean_stop(self.faults[-1]):
+        if self.second and self.faults[-1].is_clean_stop():
             return isinstance(self.fault, Crash) and not self.fault.is_failover()
         return False
 
@@ -78,7 +78,7 @@ class FaultStep(NamedTuple):
         """Its faults, divided before each crash for a second start. The system must recover between two parts."""
         parts = [[self.fault]]
         for previous, fault in pairwise(self.faults):
-            if previous.file_point and not fault.file_point and not is_clean_stop(fault):
+            if previous.file_point and not fault.file_point and not fault.is_clean_stop():
                 parts.append([])
             parts[-1].append(fault)
         return parts
@@ -133,11 +133,6 @@ def _with_follower(names: object, node: str) -> object:
     if isinstance(names, list) and names.count(FOLLOWER) <= 1:
         return [_with_follower(name, node) for name in names]
     return node if names == FOLLOWER else names
-
-
-def is_clean_stop(fault: FaultTable) -> bool:
-    """Return whether a fault asks its target to stop, as a deployment does."""
-    return isinstance(fault, Crash) and fault.signal == "TERM"
 
 
 def steps_of(faults: Sequence[FaultTable]) -> list[FaultStep]:
