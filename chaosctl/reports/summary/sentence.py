@@ -154,7 +154,8 @@ def _kinds(faults: Sequence[FaultPeriod]) -> str:
 
 def _describe_all(recording: Recording, faults: Sequence[FaultPeriod]) -> str:
     counts = Counter(_describe(recording, fault) for fault in faults)
-    return ", ".join(clause if count == 1 else f"{clause} {count} times" for clause, count in counts.items())
+    separator = "; " if any("," in clause for clause in counts) else ", "  # Or two lists of nodes would read as one.
+    return separator.join(clause if count == 1 else f"{clause} {count} times" for clause, count in counts.items())
 
 
 def _describe(recording: Recording, fault: FaultPeriod) -> str:
