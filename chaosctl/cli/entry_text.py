@@ -66,7 +66,7 @@ def _sections(entry: Entry) -> list[str]:
                 _list_section("checks", *entry.checks),
                 _table_section("checks of this pattern only", entry.own_checks),
                 _options_section(entry.options),
-                _table_section("broken variants", entry.broken),
+                _table_section("broken variants, for system.broken", entry.broken),
                 _crashes_section(entry.crashes) if entry.crashes else [],
                 _triggers_section(entry.when) if entry.when else [],
             ]

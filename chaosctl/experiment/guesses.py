@@ -21,6 +21,7 @@ from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.options import option_keys
 from chaosctl.experiment.values import TomlTable, children, duration_text, parse_duration, toml_assignments, toml_text
 from chaosctl.node.pattern import Pattern
+from chaosctl.support.text import shell_argument
 
 
 def correct_guesses(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
@@ -34,10 +35,20 @@ def correct_guesses(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnost
                 _correct_kind(faults, number, diagnostics)
                 _correct_fault_keys(fault, ("faults", number), catalogue, diagnostics)
     _correct_thresholds(data, catalogue, diagnostics)
+    _correct_matrix(data, diagnostics)
 
 
 def _write(keys: TomlTable) -> str:
     return f"Write {' and '.join(toml_assignments(keys))}"
+
+
+def _correct_matrix(data: TomlTable, diagnostics: Diagnostics) -> None:
+    """Report and remove a table of settings to compare, like the `matrix` of a CI job."""
+    for key in ("matrix", "variants", "vary", "compare", "sweep"):
+        if data.pop(key, None) is not None:
+            command = f"chaosctl compare {shell_argument(diagnostics.file)} --vary system.options.NAME=A,B"
+            hint = f"A file describes one variant. Remove this key, and run: {command}"
+            diagnostics.add_corrected((key,), f'unknown key "{key}". {hint}', at_key=True)
 
 
 # Patterns and roles.
@@ -123,19 +134,24 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
 
 
 def correct_safeguards(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
-    """Report a key that switches a safeguard off, such as `idempotent = false`, and select that broken variant."""
+    """Report a key for a safeguard. If it is off, as with `idempotent = false`, select that broken variant."""
     known_keys = {*option_keys(pattern.options).annotations, *PatternSystem.model_fields}
     tables: dict[KeyPath, Any] = {("system", "options"): system.get("options"), ("system",): system}
     for path, table in tables.items():
         for key, value in list(children(table)):
-            if value is not False or key in known_keys or "broken" in system:
+            if not isinstance(value, bool) or key in known_keys or "broken" in system:
                 continue
-            if variant := synonym_of(str(key), pattern.broken) or nearest_name(f"no-{key}", pattern.broken):
+            variant = synonym_of(str(key), pattern.broken) or nearest_name(f"no-{key}", pattern.broken)
+            if variant is None:
+                continue
+            if value:
+                hint = f'Remove it, because this safeguard is always on, except with broken = "{variant}".'
+            else:
                 place = "" if table is system else " in [system]"
                 hint = f'A bug is a broken variant. Write broken = "{variant}"{place}, and remove {key}.'
-                diagnostics.add_corrected((*path, key), f'unknown key "{key}". {hint}', at_key=True)
                 system["broken"] = variant
-                del table[key]
+            diagnostics.add_corrected((*path, key), f'unknown key "{key}". {hint}', at_key=True)
+            del table[key]
 
 
 def _role_meant(key: str, pattern: Pattern) -> str | None:

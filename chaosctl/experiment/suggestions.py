@@ -39,8 +39,10 @@ SYNONYMS = {
     "transaction-manager": "coordinator tm",
     "orchestrator": "coordinator",
     "resource-manager": "participant cohort rm producer consumer sender receiver",
-    "producer": "sender publisher",
+    "producer": "sender publisher relay",
     "consumer": "receiver subscriber",
+    "stock": "inventory consumer",
+    "till": "payment payments",
     "leader": "master primary coordinator",
     # Faults.
     "crash": "kill stop down",
@@ -61,7 +63,7 @@ SYNONYMS = {
     "latency-p50": "p50 p50-latency median-latency",
     "latency-p95": "p95 p95-latency",
     "latency-p99": "p99 p99-latency tail-latency",
-    "convergence-time": "replication-lag catch-up-time",
+    "convergence-time": "replication-lag catch-up-time inconsistency-window",
     "in-doubt-time": "blocked-time blocking-time lock-time",
     "time-to-chosen": "decision-time",
     # Checks, broken variants, and stems of experiments.
@@ -76,6 +78,10 @@ SYNONYMS = {
     "retry-storm": "thundering-herd metastable cascading-failure",
     # Keys.
     "switch": "failover",
+    "broken": "variant bug",
+    "start_cost": "boot-time startup-time start-time warm-up",
+    "checkpoint": "checkpoint-interval snapshot-interval backup-interval",
+    "lag": "replication-lag",
     "kind": "type fault action",
     "target": "node nodes",
     "groups": "sides partitions between",

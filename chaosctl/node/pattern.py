@@ -98,6 +98,9 @@ CRASH_RECOVERY: tuple[Tolerated, ...] = ("crash-all", "duplicate-request", *ASYN
 """What most built-in patterns tolerate."""
 
 
+PROMOTION_FAULT = '{ kind = "operator", command = "promote", target = "standby" }'
+"""The fault with which an experiment triggers a manual failover."""
+
 STANDBY_WORDS = {"primary": "leader", "backup": "standby"}
 """The `target_words` of a pattern with a `failover_group`."""
 

@@ -84,6 +84,11 @@ MEANINGS = [
     (system('pattern = "outbox"; idempotent = false'), system('pattern = "outbox"; broken = "no-dedup"')),
     (system('pattern = "tcc"; idempotent = false'), system('pattern = "tcc"; broken = "no-idempotence"')),
     (system('pattern = "saga"; suspension = false'), system('pattern = "saga"; broken = "no-suspension"')),
+    (system('pattern = "outbox"; variant = "no-dedup"'), system('pattern = "outbox"; broken = "no-dedup"')),
+    (
+        system('pattern = "cold-standby"; boot_time = "1s"'),
+        system('pattern = "leader-workers"; options.standby = "cold"; options.start_cost = "1s"'),
+    ),
     (fault(f'{GROUPS}; direction = "to"'), fault(ONE_WAY)),
     (fault(ONE_WAY.replace('shape = "one-way"', "one_way = true")), fault(ONE_WAY)),
     (fault('kind = "crash"; on = "vote"', "xa"), fault('kind = "crash"; when.message = "vote"', "two-phase-commit")),
@@ -92,6 +97,10 @@ MEANINGS = [
         top('expect.thresholds = ["availability >= 90%", "lost-writes == 0"]'),
     ),
     (top('thresholds.latency = ["p(95)<400"]'), top('expect.thresholds = ["latency-p95 < 400ms"]')),
+    (
+        'expect.thresholds = ["takeover-time < 1s"]\n' + fault(GROUPS),
+        'expect.thresholds = ["failover-time < 1s"]\n' + fault(GROUPS),
+    ),
     (top('expect.max_downtime = "1s"'), top('expect.thresholds = ["downtime <= 1s"]')),
     (top('expect.thresholds = ["outage < 1s"]'), top('expect.thresholds = ["downtime < 1s"]')),
 ]
@@ -100,6 +109,14 @@ MEANINGS = [
 @pytest.mark.parametrize(("guess", "meaning"), MEANINGS, ids=range(len(MEANINGS)))
 def test_one_round_of_hints_gives_the_experiment_that_was_meant(guess, meaning):
     assert dump(load(follow(guess), catalogue())) == dump(load(meaning, catalogue()))
+
+
+@pytest.mark.parametrize("pattern", ["raft", "outbox", "tcc", "leader-workers"])
+@pytest.mark.parametrize("mistake", [('"n1"', '"n9"'), ("[system]", "[system]\noptions.zzz = 1")])
+def test_another_mistake_does_not_change_which_metrics_are_offered(pattern, mistake):
+    text = 'expect.thresholds = ["zzz == 0"]\n' + fault('kind = "partition"; groups = [["n1"], ["rest"]]', pattern)
+    (alone,) = errors_of(text)
+    assert alone.what in [error.what for error in errors_of(text.replace(*mistake))]
 
 
 def test_a_restart_after_a_crash_becomes_its_duration():
@@ -116,6 +133,10 @@ def test_a_restart_after_a_crash_becomes_its_duration():
         (fault(f'{GROUPS}; duration = "100ms"; until = "1.7s"'), "Remove it"),
         (fault('kind = "crash"; target = "n7"'), "n1, n2, n3"),
         (top('expect.thresholds = ["latency-p90 < 1s"]'), "latency-p95"),
+        (top('expect.thresholds = ["split-brains == 0"]'), "election-safety"),
+        (top('expect.thresholds = ["takeover-time < 1s"]'), "failover-time cannot be measured: there are no faults"),
+        (top("matrix.nodes = [3, 5]"), "--vary"),
+        (system('pattern = "outbox"; idempotent = true'), "always on"),
     ],
 )
 def test_a_name_that_is_only_similar_gets_the_valid_ones(guess, listed):

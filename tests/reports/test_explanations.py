@@ -1,5 +1,7 @@
 """What a report gives as an explanation agrees with the timeline of its run."""
 
+import re
+
 import pytest
 
 from chaosctl.reports.details.unserved import costly_default, reasons_by_phase
@@ -45,6 +47,15 @@ def test_a_late_failover_is_not_denied(simulated):
     promotion = 'kind = "operator", command = "promote", target = "n2", at = "1.5s"'
     [reason] = summary_of(simulated(experiment('pattern = "primary-backup"', crash, promotion))).reasons
     assert reason.startswith("n1 could not be replaced from 0.500 s to 1.000 s.")
+
+
+@pytest.mark.parametrize("system", ['"primary-backup"', '"leader-workers", options.switch = "manual"'])
+def test_the_fault_that_a_standby_waits_for_promotes_it(simulated, system):
+    crash = 'kind = "crash", target = "leader", at = "0.5s"'
+    [reason] = summary_of(simulated(experiment(f"pattern = {system}", crash))).reasons
+    promotion = re.search(r"\{ (.*) \}", reason)[1] + ', at = "1s"'
+    run = simulated(experiment(f"pattern = {system}", crash, promotion))
+    assert run.metrics.find("failover-time").value == pytest.approx(0.5, abs=0.1)
 
 
 def test_rolling_restart_names_the_node_whose_restart_caused_the_downtime(simulated):

@@ -19,7 +19,7 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.experiment.short_forms import BareNumber
-from chaosctl.experiment.suggestions import unknown_name_text
+from chaosctl.experiment.suggestions import join_names, nearest_name, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
@@ -41,10 +41,7 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     diagnostics = scope.diagnostics
     metrics = scope.catalogue.dimensions_by_metric()
     if threshold.metric is not None and threshold.metric not in metrics:
-        problem = unknown_name_text("metric", threshold.metric, _offered_metrics(scope))
-        if any(f"-{name}-" in f"-{threshold.metric}-" for name in metrics):  # Such as "majority-availability".
-            problem += f" {SELECTOR_HINT}"
-        diagnostics.add((*path, "metric"), problem)
+        diagnostics.add((*path, "metric"), _unknown_metric_text(scope, threshold.metric))
         return
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
@@ -59,6 +56,20 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
         scope.check_region(threshold.region, (*path, "region"))
     for key, reason in _selection_errors(scope, threshold).items():
         diagnostics.add((*path, key), reason)
+
+
+def _unknown_metric_text(scope: Scope, word: str) -> str:
+    metrics, offered = scope.catalogue.dimensions_by_metric(), _offered_metrics(scope)
+    problem = unknown_name_text("metric", word, offered)
+    if any(f"-{name}-" in f"-{word}-" for name in metrics):  # Such as "majority-availability".
+        return f"{problem} {SELECTOR_HINT}"
+    if nearest_name(word, offered):
+        return problem
+    if (meant := nearest_name(word, metrics)) and (reason := _metric_error(scope, meant)):
+        problem += f" The similar metric {reason}"
+    if scope.pattern and scope.pattern.checks:
+        problem += f" An invariant needs no threshold. The default checks are {join_names(scope.pattern.checks)}."
+    return problem
 
 
 def _offered_metrics(scope: Scope) -> list[str]:
@@ -84,8 +95,9 @@ def _selection_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
 
 
 def _metric_error(scope: Scope, metric: str) -> str | None:
-    has_errors = any(scope.diagnostics.has_error_at(table) for table in ("system", "workload", "faults"))
-    if scope.workload is None or has_errors:
+    # What a pattern reports is known from its name alone. For other subjects, any key of [system] may matter.
+    is_subject_known = scope.pattern is not None or not scope.diagnostics.has_error_at("system")
+    if scope.workload is None or not is_subject_known or scope.diagnostics.has_error_at("workload"):
         return None
     for need in scope.catalogue.metric_needs(metric):
         if reason := need.why_unmet(scope):

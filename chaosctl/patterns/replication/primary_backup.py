@@ -30,6 +30,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
+    PROMOTION_FAULT,
     REQUEST_TIMEOUT_S,
     STANDBY_WORDS,
     AlwaysAnswering,
@@ -464,7 +465,7 @@ class PrimaryBackupOptions(Options, frozen=True):
         """Return why the backup does not replace a failed primary by itself."""
         if len(placement["server"]) == 1:
             return "The primary has no backup."
-        return 'A backup cannot tell a dead primary from a partition, so it waits for the command "promote".'
+        return f"A backup cannot tell a dead primary from a partition, so it waits for the fault {PROMOTION_FAULT}."
 
 
 PRIMARY_BACKUP = Pattern(

@@ -16,7 +16,16 @@ import msgspec
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import REQUEST_TIMEOUT_S, Duration, Interval, Mode, RequestTimeout, Retry, majority
+from chaosctl.node.pattern import (
+    PROMOTION_FAULT,
+    REQUEST_TIMEOUT_S,
+    Duration,
+    Interval,
+    Mode,
+    RequestTimeout,
+    Retry,
+    majority,
+)
 from chaosctl.patterns.elections.suspicion import DetectorOptions
 
 Reason = Literal["itself", "operator", "detector", "election"]
@@ -446,5 +455,5 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
         if len(set(arbiters) - {supervisors[0]}) < majority(len(arbiters)):
             return "A standby cannot tell a dead leader from a partition, so it needs a third node as a witness."
         if self.switch == "manual":
-            return 'This standby waits for an operator\'s command "promote".'
+            return f"This standby waits for the fault {PROMOTION_FAULT}."
         return ""

@@ -86,7 +86,11 @@ WALKTHROUGH = Walkthrough(
         ),
         CrashStep("consumer", "acknowledging the message", "", {"point": "resource-manager.reply.delivered:post"}),
         CrashStep(
-            "producer", "the acknowledgement", "marking the message as sent", {"point": "resource-manager.mark:pre"}
+            "producer",
+            "the acknowledgement",
+            "marking the message as sent",
+            {"point": "resource-manager.mark:pre"},
+            is_suggested=True,
         ),
         CrashStep("producer", "marking the message as sent", "", {"point": "resource-manager.mark:post"}),
     ),
