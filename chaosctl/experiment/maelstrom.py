@@ -72,7 +72,7 @@ class MaelstromOptions:
     nemeses: list[str]
     """The kinds of faults: "pause", "kill" or "partition"."""
     nemesis_interval_s: float | None
-    """How long each fault lasts, and also the gap between two faults."""
+    """How long each fault lasts, and also the interval between two faults."""
     clients: int
     availability: str | None
     """The required share of successful operations, such as "0.95" or "total"."""
@@ -207,17 +207,17 @@ def _client_timeout_s(options: MaelstromOptions) -> float:
     """Return how long a client waits for an answer.
 
     A client whose request a fault has lost should try again before the next fault starts. So the timeout is as long as
-    the gap between two faults, within the limits above. lin-kv always gets the lower limit.
+    the interval between two faults, within the limits above. lin-kv always gets the lower limit.
     """
     minimum_s = max(MIN_LATENCIES_PER_TIMEOUT * options.latency_s, MIN_CLIENT_TIMEOUT_S)
     if options.workload == "lin-kv":
         return minimum_s
-    gap_s = round(_nemesis_interval_s(options), 3)
-    return min(MAX_CLIENT_TIMEOUT_S, max(minimum_s, gap_s))
+    interval_s = round(_nemesis_interval_s(options), 3)
+    return min(MAX_CLIENT_TIMEOUT_S, max(minimum_s, interval_s))
 
 
 def _nemesis_interval_s(options: MaelstromOptions) -> float:
-    """Return how long each fault lasts, which is also the gap between two faults."""
+    """Return how long each fault lasts, which is also the interval between two faults."""
     faults = untimed_faults(options.nemeses, len(options.nodes))
     return options.nemesis_interval_s or default_slot_s(len(faults), options.time_limit_s)
 

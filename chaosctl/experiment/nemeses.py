@@ -2,10 +2,10 @@
 
 A *nemesis* is Maelstrom's word for a kind of fault: pause, kill or partition. Maelstrom applies them at random. Here,
 each fault gets a fixed window, so that every kind happens at least once, and only the lengths are random. The time
-limit is divided into *slots* of equal length. Each slot is either the *window* of a fault or a *gap* in which the
+limit is divided into *slots* of equal length. Each slot is either the *window* of a fault or a *rest* in which the
 system can recover. With two faults:
 
-    | gap | window of A | gap | window of B | gap | window of A | gap | window of B |
+    | rest | window of A | rest | window of B | rest | window of A | rest | window of B |
     |---------------- round 1 --------------|---------------- round 2 --------------|
 
 The last fault lasts until the workload ends, so that later traffic cannot accidentally repair what a node has missed.
@@ -23,7 +23,7 @@ NEMESES = ("pause", "kill", "partition")
 """In the order in which their faults happen."""
 
 SLOTS_PER_FAULT = 2
-"""A gap and a window."""
+"""A rest and a window."""
 
 MAX_DEFAULT_SLOT_S = 10.0
 """The longest slot without `--nemesis-interval`. A longer time limit gets more rounds instead."""
@@ -37,7 +37,7 @@ MIN_NODES_FOR_GROUPS = 3
 OVERRUN_FACTORS = (1.05, 1.3)
 """The range of a fault's random length, relative to its window.
 
-Both factors are above 1, so a fault reaches a little into the next gap. The last fault is thus still active when the
+Both factors are above 1, so a fault reaches a little into the next rest. The last fault is thus still active when the
 workload ends.
 """
 
@@ -110,7 +110,7 @@ def schedule_faults(faults: list[UntimedFault], slot_s: float, time_limit_s: flo
 
     tables: list[TomlTable] = []
     for index, (nemesis, fault) in enumerate(faults):
-        slots_before = SLOTS_PER_FAULT * index + 1  # Those of the earlier faults, and this fault's own gap.
+        slots_before = SLOTS_PER_FAULT * index + 1  # Those of the earlier faults, and this fault's own rest.
         start_s = round(first_round_at_s + slots_before * slot_s, 3)
         window = _NemesisWindow(start_s, length_s=slot_s, period_s=slots_per_round * slot_s)
         if nemesis == "kill":

@@ -143,13 +143,13 @@ function listen() {
 // The nodes stand on two arcs, and each has its data beside it. The clients are at the top, between the arcs.
 function buildCluster() {
   const count = setup.nodes.length, rows = Math.ceil(count / 2), middle = STAGE.width / 2;
-  const height = Math.min(300, (STAGE.height - (rows <= 3 ? 80 : 0)) / rows), gap = (STAGE.height - STAGE.top) / Math.max(1.4, rows - 0.6);
-  const radius = Math.min(STAGE.radius, gap / 2 - 6);
+  const height = Math.min(300, (STAGE.height - (rows <= 3 ? 80 : 0)) / rows), spacing = (STAGE.height - STAGE.top) / Math.max(1.4, rows - 0.6);
+  const radius = Math.min(STAGE.radius, spacing / 2 - 6);
   $("cluster").classList.toggle("is-roomy", rows <= 3);
   setup.nodes.forEach((name, number) => {
     const side = number < rows ? -1 : 1, size = side < 0 ? rows : count - rows;
     const fromMiddle = (number % rows) - (size - 1) / 2; // In rows.
-    const cardY = STAGE.height - (rows * height) / 2 + fromMiddle * height, y = (STAGE.top + STAGE.height) / 2 + fromMiddle * gap;
+    const cardY = STAGE.height - (rows * height) / 2 + fromMiddle * height, y = (STAGE.top + STAGE.height) / 2 + fromMiddle * spacing;
     const x = middle + side * (middle - STAGE.card - radius - 14) * Math.cos((2.3 * fromMiddle) / rows);
     const node = add($("nodes"), "g", { "data-node": name, role: "button", tabindex: 0 });
     add(node, "line", { class: "tie", x1: x, y1: y, x2: middle + side * (middle - STAGE.card), y2: cardY });

@@ -185,12 +185,12 @@ class Simulated(Engine):
             newest = self._newest
             lead_ns = max(MIN_LEAD_NS, round(LEAD_NS * self.speed))
             # A move first replaces the list and then interrupts. In between, we may have started a simulation of the
-            # new list. So an interrupted simulation is stale even if it has the right moves.
-            is_stale = newest.moves is not moves or newest.status.interrupted
+            # new list. So an interrupted simulation is obsolete even if it has the right moves.
+            is_obsolete = newest.moves is not moves or newest.status.interrupted
             has_enough_lead = newest.start_ns <= now_ns <= newest.end_ns - lead_ns // 2
             if self.comparison:
                 time.sleep(POLL_S)
-            elif is_stale or not has_enough_lead:
+            elif is_obsolete or not has_enough_lead:
                 latest_ns = max([now_ns, *(move.time_ns for move in moves)])
                 self._simulate(moves, now_ns, latest_ns + lead_ns)
                 next_forecast_s = 0.0  # The next forecast need not wait.

@@ -82,8 +82,8 @@ def fit_to_terminal(text: str, stream: TextIO) -> str:
         if len(line) <= width or UNBREAKABLE_LINE.search(line):
             lines.append(line)
             continue
-        gap = line.rfind("  ", 0, width // 2)  # The rest of the line goes below its last column.
-        lines += wrap_words(line, width, indent=" " * (max(gap, 0) + 2))
+        separator_at = line.rfind("  ", 0, width // 2)  # The rest of the line goes below its last column.
+        lines += wrap_words(line, width, indent=" " * (max(separator_at, 0) + 2))
     return "\n".join(lines)
 
 

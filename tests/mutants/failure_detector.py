@@ -73,15 +73,15 @@ FAILURE_DETECTOR = (
         check="mistake-rate",
         schedule="failure-detector/regular-heartbeats",
     ),
-    # An outage counts as a usual gap, so the next crash is noticed late.
+    # An outage counts as a usual interval, so the next crash is noticed late.
     Mutant(
         pattern="failure-detector",
         name="learns-its-outage",
         edits=(
             Edit(
                 "PhiAccrual.record_heartbeat",
-                old="self.gaps.append(min(now, self.fresh_until) - self.last_heartbeat_at)",
-                new="self.gaps.append(now - self.last_heartbeat_at)",
+                old="self.intervals.append(min(now, self.fresh_until) - self.last_heartbeat_at)",
+                new="self.intervals.append(now - self.last_heartbeat_at)",
             ),
         ),
         check="strong-completeness",

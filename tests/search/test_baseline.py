@@ -176,7 +176,7 @@ def test_equal_results_have_no_changes():
     assert find_changes(make_baseline(latency_p50__all=1.0), make_baseline(latency_p50__all=1.0), tolerance=0) == []
 
 
-@pytest.mark.parametrize("verdict", ["fail", "unknown", "broken"])
+@pytest.mark.parametrize("verdict", ["fail", "unknown", "error"])
 def test_only_newly_unexpected_verdicts_are_worse(verdict):
     assert all(change.is_worse for change in find_changes(make_baseline(), make_baseline(verdict), tolerance=1))
     assert not any(change.is_worse for change in find_changes(make_baseline(verdict), make_baseline(), tolerance=1))
@@ -187,7 +187,7 @@ def test_only_newly_unexpected_verdicts_are_worse(verdict):
     [
         ({"verdict": "fail", "failures": Failures(checks=("linearizable",))}, True),
         ({"verdict": "fail", "failures": Failures(thresholds=(0,))}, True),
-        ({"verdict": "broken"}, True),
+        ({"verdict": "error"}, True),
         ({"verdict": "unknown", "is_suspected": True}, True),
         ({"verdict": "unknown"}, False),
     ],

@@ -37,11 +37,11 @@ def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
         if state.exit_code is ExitCode.PASSED and document["passed"] >= 0.7 * count and not missing_events:
             break
 
-    problems = {key: document[key] for key in ("groups", "unknown_reasons", "died", "broken")}
+    problems = {key: document[key] for key in ("groups", "unknown_reasons", "died", "errors")}
     if IS_FULL:
         assert state.exit_code is ExitCode.PASSED, problems
         assert not missing_events
-    assert not any(problems[key] for key in ("groups", "died", "broken")), problems
+    assert not any(problems[key] for key in ("groups", "died", "errors")), problems
     assert document["passed"] >= int(0.7 * count), problems
     assert document["faults"]
 

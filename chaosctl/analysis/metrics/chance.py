@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.metrics.demand import Demand
-from chaosctl.analysis.metrics.gaps import Gap, Gaps
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+from chaosctl.analysis.metrics.silences import Silence, Silences
 
 MIN_CHANCE = 0.001
 """A streak counts as an outage if the probability that it arose by chance is below this."""
@@ -32,8 +32,8 @@ STRAY_CHANCE = 0.05
 MIN_MISSED = 3
 """The length of the shortest streak whose probability in a healthy system is below `MIN_CHANCE`."""
 
-NEARBY_GAPS = (10, 100)
-"""How many gaps on each side of a streak we look at, to estimate the error rate at that time.
+NEARBY_SILENCES = (10, 100)
+"""How many silences on each side of a streak we look at, to estimate the error rate at that time.
 
 Both numbers are tried. The smaller one suits a system that was degraded briefly, and the larger one rare errors.
 """
@@ -43,9 +43,9 @@ MIN_STREAKS = 3
 
 
 class Streak(NamedTuple):
-    """Some or all of the operations that were missed in one gap."""
+    """Some or all of the operations that were missed in one silence."""
 
-    gap: Gap
+    silence: Silence
     calls: list[Call]
     begins_with_hang: bool
 
@@ -60,17 +60,17 @@ class Streak(NamedTuple):
         return weights
 
 
-def may_be_chance(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: Demand) -> bool:
-    """Return whether a streak may be chance and not this `outage`, judging by the `gaps` around it."""
+def may_be_chance(streak: Streak, outage: OutageEstimate, silences: Silences, demand: Demand) -> bool:
+    """Return whether a streak may be chance and not this `outage`, judging by the `silences` around it."""
     weights = streak.weight_by_home()
     if weights.total() < MIN_MISSED:
         return True
-    for reach in NEARBY_GAPS:
-        comparable = _comparable_gaps(gaps.near(outage.at_most, reach), streak.calls[0], outage, demand)
+    for reach in NEARBY_SILENCES:
+        comparable = _comparable_silences(silences.near(outage.at_most, reach), streak.calls[0], outage, demand)
         if len(comparable) < MIN_STREAKS:
             continue
-        others = [gap.missed for gap in comparable.values() if gap is not streak.gap]
-        # The keys are the numbers of the gaps, and gap n follows the nth success.
+        others = [silence.missed for silence in comparable.values() if silence is not streak.silence]
+        # The keys are the numbers of the silences, and silence n follows the nth success.
         error_rate = _share_that_fails(others, answer_count=max(comparable) - min(comparable))
 
         degraded_homes = {call.home for call in chain(*others)}
@@ -78,7 +78,7 @@ def may_be_chance(streak: Streak, outage: OutageEstimate, gaps: Gaps, demand: De
         weight_at_healthy = weights.total() - weight_at_degraded
         chance = error_rate**weight_at_degraded * STRAY_CHANCE**weight_at_healthy
         if not weight_at_healthy:
-            chance *= len(gaps.with_misses)  # Each streak of the run could have grown that long.
+            chance *= len(silences.with_misses)  # Each streak of the run could have grown that long.
         if chance >= MIN_CHANCE:
             return True
     return False
@@ -102,10 +102,10 @@ def is_as_bad_as(call: Call, wait_ns: int) -> bool:
     return not call.is_answered or 2 * call.elapsed_ns > wait_ns
 
 
-def _comparable_gaps(
-    by_number: dict[int, Gap], example: Call, outage: OutageEstimate, demand: Demand
-) -> dict[int, Gap]:
-    """Return the gaps that missed an operation like `example`, which was missed in this outage.
+def _comparable_silences(
+    by_number: dict[int, Silence], example: Call, outage: OutageEstimate, demand: Demand
+) -> dict[int, Silence]:
+    """Return the silences that missed an operation like `example`, which was missed in this outage.
 
     An operation is alike if it followed the same fault, and either failed or waited for over half of the outage.
     """
@@ -119,14 +119,14 @@ def _comparable_gaps(
     def is_alike(call: Call) -> bool:
         return is_as_bad_as(call, wait_ns) and faults_before(call) == fault_count
 
-    return {number: gap for number, gap in by_number.items() if any(map(is_alike, gap.missed))}
+    return {number: silence for number, silence in by_number.items() if any(map(is_alike, silence.missed))}
 
 
 def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> float:
     """Estimate the probability that an operation is missed, from streaks and the number of successes between them."""
     missed_count = sum(map(len, streaks))
     # A few errors that lie close together do not show a system in which most operations fail.
-    count = missed_count + max(answer_count, min(NEARBY_GAPS))
+    count = missed_count + max(answer_count, min(NEARBY_SILENCES))
     # There are two estimates: the ratio of missed operations, and the ratio of successes that a streak follows. They
     # agree if failures are independent. The second estimate is lower if the streaks are real outages.
     error_rate = min(missed_count / count, len(streaks) / answer_count)

@@ -69,9 +69,15 @@ class TrialQueue(Protocol):
         """Wait for the next trial. Return None at the end."""
 
     def done(
-        self, queued: QueuedTrial, trial: Trial, reference: ReferenceBehavior, cache: TrialCache, *, is_broken: bool
+        self,
+        queued: QueuedTrial,
+        trial: Trial,
+        reference: ReferenceBehavior,
+        cache: TrialCache,
+        *,
+        is_unrecoverable: bool,
     ) -> None:
-        """Take the record. If the application `is_broken`, the runner takes no further trial."""
+        """Take the record. If the application `is_unrecoverable`, the runner takes no further trial."""
 
 
 @dataclass
@@ -94,7 +100,7 @@ class Trials:
                 await self._serve(self.queue, runner)
 
             for name, fault in self.listed.items():
-                if runner.health.is_broken:
+                if runner.health.is_unrecoverable:
                     why = "the application did not recover from an earlier fault"
                     self.application.journal.event(NotTried, fault=name, why=why)
                 else:
@@ -136,10 +142,16 @@ class Trials:
         references = runner.references
         repeater = TrialRepeater(runner)
         confirmed = []
-        while not runner.health.is_broken and (queued := await queue.take()):
+        while not runner.health.is_unrecoverable and (queued := await queue.take()):
             references.adopt(queue.trial_cache)
             trial = await repeater.run(queued.name, queued.fault, queued.futile_waits)
-            queue.done(queued, trial, runner.harness.reference, references.cache(), is_broken=runner.health.is_broken)
+            queue.done(
+                queued,
+                trial,
+                runner.harness.reference,
+                references.cache(),
+                is_unrecoverable=runner.health.is_unrecoverable,
+            )
             if queued.is_confirmation and repeater.looks_wrong(trial):
                 confirmed.append(trial)
         for trial in confirmed:
@@ -152,7 +164,7 @@ class Trials:
         """
         reset = confirmed.reset_for_stacks
         has_run = any(each.fault == reset for each in runner.harness.reference.trials)
-        if reset is None or has_run or runner.health.is_broken:
+        if reset is None or has_run or runner.health.is_unrecoverable:
             return
         self._say("resetting a connection, to get a stack trace")
         planned = Trial(name=f"stack trace for {confirmed.name}", fault=reset)

@@ -37,7 +37,7 @@ MAX_DELAYS = 3
 def default_faults(request: RequestMessages) -> Iterator[PlannedTrial]:
     """Yield the faults of the default plan. Within each kind, those that find most bugs come first."""
     yield from (reset(request, message) for message in _messages_to_reset(request))
-    yield from (crash(request, request.program_of(message), message) for message in _gap_ends(request))
+    yield from (crash(request, request.program_of(message), message) for message in _window_ends(request))
     yield from (_status(request, call) for call in request.stub_calls if call.is_refusable)
     if request.known.is_async:
         yield from (_delay(request, commit) for commit in _spread(request.commits, MAX_DELAYS))
@@ -128,16 +128,16 @@ def _first_and_last_calls(request: RequestMessages) -> list[UsualMessage]:
     return [message for on_link in by_link.values() for message in (on_link[0], on_link[-1])]
 
 
-def _gap_ends(request: RequestMessages) -> Iterator[UsualMessage]:
+def _window_ends(request: RequestMessages) -> Iterator[UsualMessage]:
     """Yield the commits at which a crash leaves a program's work half done.
 
-    A *gap* is the time from a program's commit or delivery to its next commit. A crash at the end of the gap loses
+    A *window* is the time from a program's commit or delivery to its next commit. A crash at the end of the window loses
     that next commit, while the earlier step stays.
     """
     has_begun = set()
     for message in request.messages:
         program = request.program_of(message)
-        # A loop needs only its first gap, which ends at its second commit.
+        # A loop needs only its first window, which ends at its second commit.
         if message.asks_to_commit and message.nth <= 2 and program in has_begun:
             yield message
         if message.is_delivery or message.commits:

@@ -158,7 +158,7 @@ class TrialDone(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """
     is_serialized: bool
     """Whether a race did not happen, because the second request only waited inside the program."""
-    is_broken: bool = False
+    is_unrecoverable: bool = False
     """Whether the application has not recovered, so that this instance takes no more trials."""
     futile_waits: set[str] = set()
     """Those of the order `RunTrial`, and what this trial has waited for in vain."""

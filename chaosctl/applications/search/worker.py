@@ -39,7 +39,7 @@ class Worker:
     scenario_passed    the application has served the user's scenario once
     warmed_up          it has watched the application without faults
     is_admitted        that warm-up matches the one from which the plan was made, so it may take trials
-    is_leaving         it was dismissed, or ends by itself because the application is broken
+    is_leaving         it was dismissed, or ends by itself because the application is down
     has_ended          its process is gone
     """
 
@@ -96,7 +96,7 @@ class Worker:
         self.result_times_s[self.trial.name] = time.monotonic()
         self.trial = None
         self.activity = ""
-        if done.is_broken:  # The application has not recovered, so the instance ends by itself.
+        if done.is_unrecoverable:  # The application has not recovered, so the instance ends by itself.
             self.is_leaving = True
         return result
 

@@ -361,8 +361,8 @@ class Replica(Voter):
         """
         for index, entry in enumerate(entries, prev_log_index + 1):
             if self.term_at(index) != entry.term:
-                for stale in range(index, len(self.log) + 1):
-                    self.store.delete(log_key(stale))
+                for conflicting in range(index, len(self.log) + 1):
+                    self.store.delete(log_key(conflicting))
                 del self.log[index - 1 :]
                 self.synced_index = min(self.synced_index, index - 1)
                 self.append(index, entry)

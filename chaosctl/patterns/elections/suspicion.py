@@ -30,7 +30,7 @@ from chaosctl.node.role import Role
 PHI_THRESHOLD = 8.0
 """Phi accrual: the level of suspicion that counts. Cassandra and Akka have the same default."""
 
-GAP_WINDOW = 200
+INTERVAL_WINDOW = 200
 """Phi accrual: number of times between heartbeats that count. The paper uses 1,000."""
 
 MIN_RELATIVE_DEVIATION = 0.05
@@ -107,31 +107,33 @@ class FixedTimeout:
 class PhiAccrual:
     """Suspects a node when a later heartbeat would be too unlikely, compared with the earlier ones."""
 
-    def __init__(self, threshold: float, expected_gap: float, now: float) -> None:
+    def __init__(self, threshold: float, expected_interval: float, now: float) -> None:
         self.threshold = threshold
-        # Nothing is measured yet. Two invented gaps give a first mean, and a deviation of a quarter of it.
-        self.gaps = deque([expected_gap * 0.75, expected_gap * 1.25], maxlen=GAP_WINDOW)
+        # Nothing is measured yet. Two invented intervals give a first mean, and a deviation of a quarter of it.
+        self.intervals = deque([expected_interval * 0.75, expected_interval * 1.25], maxlen=INTERVAL_WINDOW)
         self.started_at = now
         self.last_heartbeat_at = now
         self.fresh_until = now + self.timeout()
 
     def record_heartbeat(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (only NFD-S needs it)
-        """Add the gap since the last heartbeat to the statistics.
+        """Add the interval since the last heartbeat to the statistics.
 
-        A gap counts only up to the moment of suspicion. Otherwise one long outage would raise the mean and the
+        An interval counts only up to the moment of suspicion. Otherwise one long outage would raise the mean and the
         deviation so much that the next crash would be noticed late.
         """
-        if now > self.started_at:  # If this heartbeat itself started the detector, there is no gap to measure yet.
-            self.gaps.append(min(now, self.fresh_until) - self.last_heartbeat_at)
+        if now > self.started_at:  # If this heartbeat itself started the detector, there is no interval to measure yet.
+            self.intervals.append(min(now, self.fresh_until) - self.last_heartbeat_at)
         self.last_heartbeat_at = now
         self.fresh_until = now + self.timeout()
 
     def timeout(self) -> float:
         """Return after how long a later heartbeat has a probability of 10^-threshold."""
-        mean = fmean(self.gaps)
-        variance = math.fsum((gap - mean) ** 2 for gap in self.gaps) / len(self.gaps)  # pstdev takes 20 times as long.
+        mean = fmean(self.intervals)
+        variance = math.fsum((interval - mean) ** 2 for interval in self.intervals) / len(
+            self.intervals
+        )  # pstdev takes 20 times as long.
         deviation = max(math.sqrt(variance), MIN_RELATIVE_DEVIATION * mean)
-        # The quantile is negative, so the timeout is above the mean. For a threshold of 8 it is -5.6: with gaps of 20
+        # The quantile is negative, so the timeout is above the mean. For a threshold of 8 it is -5.6: with intervals of 20
         # ms and a deviation of 1 ms, the timeout is 25.6 ms.
         return mean - deviation * NormalDist().inv_cdf(10.0**-self.threshold)
 

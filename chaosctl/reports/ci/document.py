@@ -54,8 +54,8 @@ class RunSummary(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     experiment: str
     folder: str
     seed: int | None
-    verdict: Literal["pass", "fail", "unknown", "broken"]
-    """It is "broken" if the run did not finish."""
+    verdict: Literal["pass", "fail", "unknown", "error"]
+    """It is "error" if the run did not finish."""
     as_expected: bool
     """Whether the verdict is the one that the file expects, and the comparison with a baseline, if any, has passed."""
     why: str
@@ -151,7 +151,7 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         experiment=summary.name,
         folder=str(run.folder),
         seed=run.metadata.get("seed"),
-        verdict=verdict.verdict.value if run.verdict else "broken",
+        verdict=verdict.verdict.value if run.verdict else "error",
         as_expected=summary.is_expected and not run.unmet_baseline,
         why=printable(" ".join(summary.reasons), MAX_TEXT_CHARS),
         answers={row.name: printable(row.text, MAX_TEXT_CHARS) for row in answers},

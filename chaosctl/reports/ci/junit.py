@@ -83,7 +83,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     elif run.recording.complete and summary.is_expected:
         result = SubElement(case, "system-out")
     else:
-        is_conclusive = run.recording.complete and summary.verdict not in ("unknown", "broken")
+        is_conclusive = run.recording.complete and summary.verdict not in ("unknown", "error")
         tag = "failure" if is_conclusive else "error"
         result = SubElement(case, tag, message=f"{summary.verdict}: {summary.expectation}", type="verdict")
     result.text = "\n".join(lines)

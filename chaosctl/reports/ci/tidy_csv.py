@@ -50,7 +50,7 @@ class MeasuredRun:
     experiment: str
     variant: str = ""
     seed: int | None = None
-    verdict: str = "broken"
+    verdict: str = "error"
     caveat: str = ""
     """A reason to distrust the values: "incomplete" or "busy-machine". Empty if there is none."""
     run: str = ""

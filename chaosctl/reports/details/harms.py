@@ -65,9 +65,9 @@ def found_harms(run: StoredRun) -> list[FoundHarm]:
     harms: list[FoundHarm] = []
     for name in sorted(failed, key=lambda name: failed[name].comparison is None):
         harms += _harms_of_check(name, failed[name], counted)
-    broken_rules = [name for name, check in failed.items() if is_about_consistency(check)]
-    if broken_rules and not harms:
-        harms.append(FoundHarm(_broken_rule_text(run), broken_rules[0]))
+    violated_rules = [name for name, check in failed.items() if is_about_consistency(check)]
+    if violated_rules and not harms:
+        harms.append(FoundHarm(_violated_rule_text(run), violated_rules[0]))
     harms += [FoundHarm(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
 
     first_of_kind: dict[object, FoundHarm] = {}
@@ -98,7 +98,7 @@ def _harms_of_check(name: str, check: CheckResult, counted: dict[CountedHarm, Da
     return harms
 
 
-def _broken_rule_text(run: StoredRun) -> str:
+def _violated_rule_text(run: StoredRun) -> str:
     """Return the answer if no failed check states any damage. It denies damage only if the run has ruled that out."""
     assert run.verdict is not None, "a check has failed"
     checks = {name: check for name, check in run.verdict.checks.items() if is_about_consistency(check)}

@@ -22,7 +22,7 @@ MAX_RARE_COUNT = 3
 """A node that prints a template more often is probably retrying something, or doing routine work."""
 
 MAX_TIMER_SPREAD = 1.2
-"""Lines come from a timer if their longest gap is less than this many times the shortest."""
+"""Lines come from a timer if their longest interval is less than this many times the shortest."""
 
 MIN_VARIANTS = 6
 """If so many templates differ in only one word, that word is a value, such as the name of a key."""
@@ -133,11 +133,11 @@ def _is_routine(lines: Sequence[LogLine], phases: Phases) -> bool:
         if len(times_ns) > MAX_RARE_COUNT and times_ns[1] < calm_ns:  # It repeated before any fault.
             return True
         # A timer may be too slow to show before the first fault.
-        gaps_ns = [later - earlier for earlier, later in pairwise(times_ns)]
-        if len(gaps_ns) > 1:
+        intervals_ns = [later - earlier for earlier, later in pairwise(times_ns)]
+        if len(intervals_ns) > 1:
             # Count the time before the first line and after the last, or a short series of retries would pass too.
-            longest_silence_ns = max(*gaps_ns, times_ns[0], phases.end_ns - times_ns[-1])
-            if longest_silence_ns < MAX_TIMER_SPREAD * min(gaps_ns):
+            longest_silence_ns = max(*intervals_ns, times_ns[0], phases.end_ns - times_ns[-1])
+            if longest_silence_ns < MAX_TIMER_SPREAD * min(intervals_ns):
                 return True
     seconds = {line.time // NS_PER_S for line in lines}
     is_throughout = len(seconds) > max(MAX_RARE_COUNT, phases.end_ns / NS_PER_S / 2)

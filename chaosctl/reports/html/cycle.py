@@ -24,7 +24,7 @@ MAX_LABEL_CHARS = 150
 LEFT = 70  # Leaves room for the arrow back to the top.
 TOP = 44
 BOX_HEIGHT = 44
-BOX_GAP = 46
+BOX_SPACING = 46
 CHAR_WIDTH = 7
 MIN_WIDTH = 640
 BOX_MARGIN = 20  # To the right of the boxes.
@@ -53,7 +53,7 @@ def draw(recording: Recording, cycle: Cycle) -> str:
     longest_label = max(map(len, labels))
     box_width = CHAR_WIDTH * min(longest_label, MAX_LABEL_CHARS) + BOX_PADDING
     width = max(MIN_WIDTH, LEFT + box_width + BOX_MARGIN)
-    bottom = TOP + len(steps) * (BOX_HEIGHT + BOX_GAP) - BOX_GAP
+    bottom = TOP + len(steps) * (BOX_HEIGHT + BOX_SPACING) - BOX_SPACING
     height = bottom + FOOTER_HEIGHT
 
     parts = [
@@ -63,7 +63,7 @@ def draw(recording: Recording, cycle: Cycle) -> str:
         _svg_text(10, 20, f"{cycle.name}: {cycle.meaning}", weight="bold"),
     ]
     for position, step in enumerate(steps):
-        top = TOP + position * (BOX_HEIGHT + BOX_GAP)
+        top = TOP + position * (BOX_HEIGHT + BOX_SPACING)
         parts += _box(f"T{numbers[step.before]}  {box_labels.get(step.before, '')}", top, width)
         if position < len(steps) - 1:
             parts += _edge_down(step, top + BOX_HEIGHT)
@@ -82,7 +82,7 @@ def _box(label: str, top: int, picture_width: int) -> list[str]:
 def _edge_down(step: CycleStep, y: int) -> list[str]:
     """Draw the labelled arrow from the box that ends at `y` to the next box."""
     x = LEFT + 24
-    arrow = _arrow(f"M {x} {y} L {x} {y + BOX_GAP - 8}", x, y + BOX_GAP, step.kind, is_down=True)
+    arrow = _arrow(f"M {x} {y} L {x} {y + BOX_SPACING - 8}", x, y + BOX_SPACING, step.kind, is_down=True)
     return [*arrow, _svg_text(x + 14, y + 27, _edge_label(step), colour=EDGE_COLOURS[step.kind])]
 
 

@@ -176,7 +176,7 @@ def _entry_or_damage(read: ReadEntry, source: Path, results: Path, get_page: Get
         origin = read_origin(source if source.is_dir() else source.parent)
         return replace(entry, origin=origin.text) if origin else entry
     except DAMAGE as error:
-        headline = Headline("broken", "! NO VERDICT", printable(place.parts[0]), "(cannot be read)")
+        headline = Headline("error", "! NO VERDICT", printable(place.parts[0]), "(cannot be read)")
         return IndexEntry(headline, "fail", printable(str(error)), printable(str(place)))
 
 
@@ -184,7 +184,7 @@ def _failed_starts(results: Path) -> Iterator[IndexEntry]:
     """Yield the experiments that the last command could not run. Their older runs may well have passed."""
     with suppress(BadInput):
         for name, why in read_last_command(results).errors.items():
-            headline = Headline("broken", "! NO VERDICT", printable(name), "(could not run)")
+            headline = Headline("error", "! NO VERDICT", printable(name), "(could not run)")
             # The error of a built-in experiment begins with its file, which lies wherever chaosctl is installed.
             reason = " ".join(why.replace(f"{experiments_folder()}/", "").splitlines())
             yield IndexEntry(headline, "fail", printable(reason), "the last command")

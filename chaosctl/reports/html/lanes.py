@@ -46,7 +46,7 @@ LEFT = 110
 TOP = 46
 LANE_HEIGHT = 34
 BAR_HEIGHT = 24
-MIN_ROW_GAP = 22
+MIN_ROW_SPACING = 22
 CHAR_WIDTH = 7
 LINE_HEIGHT = 18
 MARGIN = 10
@@ -108,7 +108,7 @@ class LaneDrawing:
         xs = [LEFT]
         for row in range(1, edge + 1):
             label_ends = [xs[bar.begin] + bar.min_width for bar in bars_by_end[row]]
-            xs.append(max([xs[-1] + MIN_ROW_GAP, *label_ends]))
+            xs.append(max([xs[-1] + MIN_ROW_SPACING, *label_ends]))
         return xs
 
 
@@ -224,7 +224,7 @@ def _without_key(value: object, key: str) -> object:
 def draw(picture: LaneDrawing) -> str:
     """Return the picture as SVG."""
     xs = picture.row_xs()
-    width = max(MIN_WIDTH, xs[-1] + MIN_ROW_GAP)
+    width = max(MIN_WIDTH, xs[-1] + MIN_ROW_SPACING)
     bottom = TOP + LANE_HEIGHT * len(picture.lanes)
     height = bottom + 30 + LINE_HEIGHT * len(picture.legend)
     parts = [

@@ -5,7 +5,7 @@ can choose: a click on a line of the timeline shows the steps around its time, a
 steps that the operation caused.
 
 A page has room for MAX_ROWS rows of the run's files. If a run has more, the log keeps an equal number of rows around
-the evidence, the faults and the lines of the timeline, with gaps in between.
+the evidence, the faults and the lines of the timeline, with folds in between.
 log_steps.py turns the kept rows into arrows and notes.
 """
 
@@ -33,7 +33,7 @@ MAX_LIFELINES = 60
 
 
 @dataclass
-class LogGap:
+class LogFold:
     """Consecutive rows that the log leaves out, from the time of the first to that of the last."""
 
     start_ns: int
@@ -44,38 +44,38 @@ class StepLog(NamedTuple):
     """The steps of a run. `diagram` has their lifelines."""
 
     diagram: Diagram
-    parts: list[list[Step] | LogGap]
+    parts: list[list[Step] | LogFold]
     outside: list[Step]
-    """The requests and answers that fall into a gap, but belong to an operation that the reader can click."""
+    """The requests and answers that fall into a fold, but belong to an operation that the reader can click."""
 
 
 def log_of(recording: Recording, times_ns: Sequence[int], clickable: Sequence[Call]) -> StepLog:
     """Return the whole run, or if it is too long, what happened around these times. Raises BadInput for a bad file."""
     chosen = _choose_rows(recording, times_ns)
-    parts: list[list[Step] | LogGap] = [
-        part if isinstance(part, LogGap) else join(steps_of_rows(recording, part)) for part in chosen
+    parts: list[list[Step] | LogFold] = [
+        part if isinstance(part, LogFold) else join(steps_of_rows(recording, part)) for part in chosen
     ]
-    outside = list(steps_of_rows(recording, _rows_in_gaps(chosen, clickable)))
+    outside = list(steps_of_rows(recording, _rows_in_folds(chosen, clickable)))
 
-    inside = [part for part in parts if not isinstance(part, LogGap)]
+    inside = [part for part in parts if not isinstance(part, LogFold)]
     names = _lifeline_names(chain(outside, *inside), recording.info)
     caption = _caption(recording.info)
     if len(names) > MAX_LIFELINES:
         names = names[:MAX_LIFELINES]
         caption += f" Only the first {MAX_LIFELINES} lifelines are drawn."
-        parts = [part if isinstance(part, LogGap) else _steps_within(names, part) for part in parts]
+        parts = [part if isinstance(part, LogFold) else _steps_within(names, part) for part in parts]
         outside = _steps_within(names, outside)
     lifelines = [Lifeline(name, _special_roles(name, recording.info)) for name in names]
     diagram = Diagram(lifelines, (), caption, faults=Phases.of(recording).faults, terms=terms_of(recording))
     return StepLog(diagram, parts, outside)
 
 
-def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row] | LogGap]:
+def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row] | LogFold]:
     """Return all rows if they fit, and otherwise an equal number before and after each of these times.
 
     For example, take a row at each of the times 1 to 20, `times_ns` = [5, 12], and room for two on each side:
 
-        LogGap(1, 2), [3, 4, 5, 6], LogGap(7, 9), [10, 11, 12, 13], LogGap(14, 20)
+        LogFold(1, 2), [3, 4, 5, 6], LogFold(7, 9), [10, 11, 12, 13], LogFold(14, 20)
     """
     first_rows = list(islice(rows_by_time(recording), MAX_ROWS + 1))
     if len(first_rows) <= MAX_ROWS:
@@ -83,7 +83,7 @@ def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row
 
     upcoming_ns = deque(sorted(set(times_ns)) or [0])
     rows_per_side = MAX_ROWS // (2 * len(upcoming_ns))
-    parts: list[list[Row] | LogGap] = []
+    parts: list[list[Row] | LogFold] = []
     undecided: deque[Row] = deque()  # The latest rows, which we keep if one of the times follows soon enough.
     keep_until = 0
     for position, row in enumerate(rows_by_time(recording)):
@@ -97,36 +97,36 @@ def _choose_rows(recording: Recording, times_ns: Sequence[int]) -> list[list[Row
         elif len(undecided) > rows_per_side:
             _leave_out_until(parts, undecided.popleft().time)
 
-    # The last rows extend a gap that has begun, unless one of the times lies after them.
-    if isinstance(parts[-1], LogGap) and not upcoming_ns:
+    # The last rows extend a fold that has begun, unless one of the times lies after them.
+    if isinstance(parts[-1], LogFold) and not upcoming_ns:
         _leave_out_until(parts, undecided[-1].time)
     else:
         parts.append(list(undecided))
     return parts
 
 
-def _keep(parts: list[list[Row] | LogGap], rows: Iterable[Row]) -> None:
+def _keep(parts: list[list[Row] | LogFold], rows: Iterable[Row]) -> None:
     if parts and isinstance(last := parts[-1], list):
         last.extend(rows)
     else:
         parts.append(list(rows))
 
 
-def _leave_out_until(parts: list[list[Row] | LogGap], time_ns: int) -> None:
-    if parts and isinstance(last := parts[-1], LogGap):
+def _leave_out_until(parts: list[list[Row] | LogFold], time_ns: int) -> None:
+    if parts and isinstance(last := parts[-1], LogFold):
         last.end_ns = time_ns
     else:
-        parts.append(LogGap(time_ns, time_ns))
+        parts.append(LogFold(time_ns, time_ns))
 
 
-def _rows_in_gaps(parts: Sequence[list[Row] | LogGap], calls: Sequence[Call]) -> list[Operation]:
+def _rows_in_folds(parts: Sequence[list[Row] | LogFold], calls: Sequence[Call]) -> list[Operation]:
     """Return the rows of these calls that no part has, in the order of the history."""
     by_index: dict[int, Operation] = {}
     for call in calls:
         by_index |= {row.index: row for row in call.rows}
     kept: set[int] = set()
     for part in parts:
-        if not isinstance(part, LogGap):
+        if not isinstance(part, LogFold):
             kept.update(row.index for row in part if isinstance(row, Operation))
     return [by_index[index] for index in sorted(by_index.keys() - kept)]
 

@@ -3,7 +3,7 @@
 A page has up to two diagrams. The *first diagram* has a few chosen steps, and a terminal shows it too. The *log*
 (log.py) has all steps, and the reader picks parts of it. page.js gets each as the JSON of a `_PageDiagram`.
 
-Both diagrams have rows of the kind "gap". In the first diagram, a gap is a `_PageRow` that holds the steps between two
+Both diagrams have rows of the kind "fold". In the first diagram, a fold is a `_PageRow` that holds the steps between two
 chosen ones, `folded` until the reader opens it. Steps that do not fit the page at all, in a long fold or in the log,
 become a `_MissingRows`, which only names the command that prints them.
 """
@@ -20,7 +20,7 @@ from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow
-from chaosctl.reports.html.log import LogGap, StepLog, log_of
+from chaosctl.reports.html.log import LogFold, StepLog, log_of
 from chaosctl.reports.html.states import NO_STATES, States, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.of_run import diagram_of
@@ -32,7 +32,7 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 
 MAX_FOLDED_ROWS = 500
-"""How many hidden rows the page holds for each gap of the first diagram."""
+"""How many hidden rows the page holds for each fold of the first diagram."""
 
 
 class Figure(NamedTuple):
@@ -52,7 +52,7 @@ class _PageLifeline(msgspec.Struct):
 class _MissingRows(msgspec.Struct, kw_only=True):
     """Stands for rows that do not fit the page, and names the command that prints them."""
 
-    kind: str = "gap"
+    kind: str = "fold"
     time_ns: int
     until_ns: int
     text: str
@@ -83,9 +83,9 @@ class _PageRow(msgspec.Struct, omit_defaults=True):
     classes: str = ""
     """For page.css."""
     folded: "list[_PageRow | _MissingRows]" = []
-    """The hidden rows that a gap stands for."""
+    """The hidden rows that a fold stands for."""
     is_outside: bool = False
-    """Whether the row lies in a gap of the log, and is drawn only with its operation."""
+    """Whether the row lies in a fold of the log, and is drawn only with its operation."""
 
 
 class _PageDiagram(msgspec.Struct, omit_defaults=True):
@@ -163,7 +163,7 @@ def _unfolded(rows: Sequence[_PageRow | _MissingRows]) -> Iterator[_PageRow]:
     for row in rows:
         if isinstance(row, _MissingRows):
             continue
-        if row.kind == "gap":
+        if row.kind == "fold":
             yield from _unfolded(row.folded)
         else:
             yield row
@@ -181,7 +181,7 @@ def _rows_with_folds(diagram: Diagram, run: StoredRun | None) -> Iterator[_PageR
 
 def _rows_of_log(log: StepLog, run: StoredRun) -> Iterator[_PageRow | _MissingRows]:
     for part in log.parts:
-        if isinstance(part, LogGap):
+        if isinstance(part, LogFold):
             yield _beyond_the_page(run, part.start_ns, part.end_ns)
         else:
             yield from _rows_of_steps(log, part)
@@ -236,6 +236,6 @@ def _css_classes(row: DiagramRow) -> str:
     if isinstance(step, Arrow):
         classes = {"answer": step.is_answer, "hit": step.is_hit, "lost": step.is_lost_to_all}
     else:
-        classes = {"across": not step.lifelines and not row.is_gap}
+        classes = {"across": not step.lifelines and not row.is_fold}
     classes["evidence"] = step.is_evidence
     return " ".join(name for name, applies in classes.items() if applies)

@@ -69,7 +69,7 @@ def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iter
 
 
 def undecided_table(document: SweepDocument) -> TitledTable:
-    groups = document["broken"] + document["unknown"]
+    groups = document["errors"] + document["unknown"]
     rows = [(f"{group['count']:,}", sweep_text.seed_list(group), printable(group["why"])) for group in groups]
     rows += [("1", printable(seed), printable(why)) for seed, why in document["died"].items()]
     return TitledTable("Seeds without a verdict", ("number", "seeds", "reason"), rows)

@@ -40,7 +40,7 @@ class Headline(NamedTuple):
 
         ✗ FAIL  two-phase-commit-explore  (expected pass)
 
-    These three parts are `label`, `subject` and `expectation`. `verdict` is pass, fail, unknown, or "broken" after an
+    These three parts are `label`, `subject` and `expectation`. `verdict` is pass, fail, unknown, or "error" after an
     error. The HTML page chooses its colour from it.
     """
 
@@ -56,6 +56,6 @@ class Headline(NamedTuple):
 
 def search_headline(verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool) -> Headline:
     """Return the headline of a sweep or an exploration."""
-    label = "! RUN ERROR" if verdict == "broken" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
+    label = "! RUN ERROR" if verdict == "error" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
     expectation = as_expected_note(verdict) if is_expected else f"expected {expected}"
     return Headline(verdict, label, printable(experiment), f"({expectation})")

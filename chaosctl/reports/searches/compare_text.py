@@ -345,7 +345,7 @@ def verdict_cell(column: ColumnSummary) -> VariantCell:
 
 
 def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
-    labels = {"broken": "run error"}
+    labels = {"error": "run error"}
     return {labels.get(verdict, verdict): count for verdict, count in column["verdicts"].items() if count}
 
 

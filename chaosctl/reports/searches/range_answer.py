@@ -130,8 +130,8 @@ class _RangeWording:
         if not self._holding_stretches:
             yield "The values between those that were tried are untested."
             return
-        if chance_gaps := self._chance_gaps():
-            where = self._where_are(chance_gaps)
+        if chance_holes := self._chance_holes():
+            where = self._where_are(chance_holes)
             yield f"The seeds disagree {where}, so the values on both sides may have passed only by chance."
         if self._seeds == 1:
             yield "One seed says little about the next run. Use --seeds 20 or more."
@@ -195,17 +195,17 @@ class _RangeWording:
         up_to = "up to " if fewest < max(counts) else ""
         return f"{anywhere}, in {up_to}{max(counts)} of {self._seeds} seeds"
 
-    def _chance_gaps(self) -> list[TriedValue]:
-        """Return the values in the gaps between ranges that hold, for the gaps that chance may explain.
+    def _chance_holes(self) -> list[TriedValue]:
+        """Return the values in the holes between ranges that hold, for the holes that chance may explain.
 
-        Chance may explain a gap if at least one seed passes at each of its values.
+        Chance may explain a hole if at least one seed passes at each of its values.
         """
-        gaps = []
+        holes = []
         for lower, higher in pairwise(self._holding_stretches):
-            gap = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
-            if all(self._pass_count(value) > 0 for value in gap):
-                gaps += gap
-        return gaps
+            hole = self._values[self._values.index(lower[-1]) + 1 : self._values.index(higher[0])]
+            if all(self._pass_count(value) > 0 for value in hole):
+                holes += hole
+        return holes
 
     def _pass_count(self, value: TriedValue) -> int:
         return 0 if value["column"] is None else self._columns[value["column"]]["verdicts"].get("pass", 0)

@@ -34,7 +34,7 @@ MAX_PLOT_COLUMNS = 72
 SPARE_COLUMNS = 8
 """Room beside a plot for its axis, and for the last label below it."""
 
-MIN_LABEL_GAP_CHARS = 3
+MIN_LABEL_SPACING_CHARS = 3
 
 PLOT_SIGNS = {
     "median": ("●", "o"),
@@ -162,7 +162,7 @@ def spaced_ticks(document: CompareDocument, length: float, char_width: float) ->
 
     def has_room(place: float, label: str) -> bool:
         for other_place, other_label in ticks:
-            needed_chars = (len(label) + len(other_label)) / 2 + MIN_LABEL_GAP_CHARS
+            needed_chars = (len(label) + len(other_label)) / 2 + MIN_LABEL_SPACING_CHARS
             if abs(place - other_place) < char_width * needed_chars:
                 return False
         return True

@@ -8,7 +8,7 @@
     metrics           min       p5   median      p95      max
     availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
 
-Seeds that did not pass are listed above the metrics, grouped by their reason. A seed is "broken" if an error ended its
+Seeds that did not pass are listed above the metrics, grouped by their reason. A seed has the verdict "error" if an error ended its
 run, and has "died" if it crashed the worker process that ran it. `explore` shows no metrics, because each of its
 runs has other faults. `document["swarm"]` is true if the document comes from `explore`.
 
@@ -151,7 +151,7 @@ def faults_line(document: SweepDocument) -> str:
 def seed_lines(document: SweepDocument, width: int) -> Iterator[str]:
     """Yield the seeds that did not pass, in groups. Each group begins with an empty line."""
     yield from _failure_lines(document, width)
-    yield from _reason_lines("seeds that could not be run", document["broken"], width)
+    yield from _reason_lines("seeds that could not be run", document["errors"], width)
     yield from _worker_crashes(document["died"], width)
     yield from _reason_lines("unknown", document["unknown"], width)
 
@@ -178,8 +178,8 @@ def next_commands(document: SweepDocument, group: FailureGroup) -> dict[str, str
 
 
 def _overall_verdict(document: SweepDocument) -> str:
-    if document["died"] or document["broken"]:
-        return "broken"
+    if document["died"] or document["errors"]:
+        return "error"
     if document["failed"]:
         return "fail"
     if document["unknown_reasons"] or document["is_interrupted"] or not document["passed"]:

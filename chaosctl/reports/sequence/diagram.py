@@ -1,7 +1,7 @@
 """A sequence diagram, and its rows.
 
 A run has thousands of steps (steps.py), and a reader wants about 30 rows. So `Diagram.rows` joins equal steps, keeps
-the most important ones (row_choice.py), and marks the gaps between them with a row such as "3 more arrows".
+the most important ones (row_choice.py), and marks the folds between them with a row such as "3 more arrows".
 
 Each row also has the status of every lifeline: running, leader, paused or down.
 """
@@ -62,9 +62,9 @@ class DiagramRow(NamedTuple):
     """Whether the partition at `Diagram.wall` is in force."""
 
     @property
-    def is_gap(self) -> bool:
+    def is_fold(self) -> bool:
         """Whether it only marks where rows are omitted."""
-        return isinstance(self.step, Note) and self.step.kind == "gap"
+        return isinstance(self.step, Note) and self.step.kind == "fold"
 
 
 class Wall(NamedTuple):
@@ -104,8 +104,8 @@ class Diagram:
     def rows(self, limit: int | None = None) -> list[DiagramRow]:
         """Return at most `limit` rows, or the decisive steps of a failure if they need more.
 
-        By default, there is room for each essential or decisive step and a gap after it. If `limit` leaves no room to
-        mark the gaps between the decisive steps, one last row counts all arrows that are left out.
+        By default, there is room for each essential or decisive step and a fold after it. If `limit` leaves no room to
+        mark the folds between the decisive steps, one last row counts all arrows that are left out.
         """
         if self.is_whole:
             return self.rows_of(self.steps)
@@ -118,23 +118,23 @@ class Diagram:
         if len(joined) <= limit:
             return self._rows_at(set(range(len(joined))))
         if rows_needed(joined, set(decisive)) > limit:
-            return self._rows_without_gaps(decisive, limit)
+            return self._rows_without_folds(decisive, limit)
         groups = [self._positions_of(group) for group in self.groups]
         return self._rows_at(RowChooser(joined, self._causes_by_position, limit).choose(decisive, groups))
 
-    def _rows_without_gaps(self, decisive: list[int], limit: int) -> list[DiagramRow]:
+    def _rows_without_folds(self, decisive: list[int], limit: int) -> list[DiagramRow]:
         joined = self._joined_steps
         kept = set(decisive[: max(limit - 1, MAX_DECISIVE_ROWS)])
         if len(kept) + 1 == len(joined):  # The last step takes no more room than a row that counts it.
             kept = set(range(len(joined)))
-        rows = [row for row in self._rows_at(kept) if not row.is_gap]
-        if mark := _gap_mark([step for position, step in enumerate(joined) if position not in kept]):
+        rows = [row for row in self._rows_at(kept) if not row.is_fold]
+        if mark := _fold_mark([step for position, step in enumerate(joined) if position not in kept]):
             total = replace(mark, time_ns=rows[-1].step.time_ns, text=f"{mark.text} around these steps")
             rows.append(rows[-1]._replace(step=total))
         return rows
 
     def _rows_at(self, kept: set[int]) -> list[DiagramRow]:
-        """Return the rows of these positions, and a mark for each gap."""
+        """Return the rows of these positions, and a mark for each fold."""
         joined = self._joined_steps
         rows: list[DiagramRow] = []
         last_notes: dict[str, Note] = {}  # By lifeline. A note that is left out still changes the status.
@@ -146,14 +146,14 @@ class Diagram:
                     last_notes |= dict.fromkeys(step.lifelines, step)
                 if is_kept:
                     rows.append(self._row(step, _moment_ns(joined, position), last_notes))
-            if is_kept or not rows:  # A gap above the first row gets no mark.
+            if is_kept or not rows:  # A fold above the first row gets no mark.
                 continue
-            if mark := _gap_mark([joined[position] for position in positions]):
+            if mark := _fold_mark([joined[position] for position in positions]):
                 rows.append(self._row(mark, _moment_ns(joined, positions[-1]), last_notes))
         return rows
 
     def rows_of(self, steps: Sequence[Step]) -> list[DiagramRow]:
-        """Return a row for each of these steps, such as those that a gap stands for."""
+        """Return a row for each of these steps, such as those that a fold stands for."""
         return [self._row(step, _moment_ns(steps, position), {}) for position, step in enumerate(steps)]
 
     @cached_property
@@ -210,13 +210,13 @@ class Diagram:
         return "leader" if leads and not has_just_stepped_down else "running"
 
 
-def _gap_mark(hidden: Sequence[Step]) -> Note | None:
+def _fold_mark(hidden: Sequence[Step]) -> Note | None:
     """Return a note such as "3 more arrows", or None if only notes are hidden."""
     count = sum(isinstance(step, Arrow) for step in hidden)
     if not count:
         return None
     text = f"{count} more {plural(count, 'arrow')}"
-    return Note(time_ns=hidden[-1].time_ns, text=text, kind="gap", folded=tuple(hidden))
+    return Note(time_ns=hidden[-1].time_ns, text=text, kind="fold", folded=tuple(hidden))
 
 
 def _is_active(fault: FaultPeriod, time_ns: int) -> bool:

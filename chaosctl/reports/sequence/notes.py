@@ -86,7 +86,7 @@ class Notes:
         trail = self._excerpt.trail
         if trail is None or len(message.round.messages) > 1:  # The arrow of the other copies stands for this one too.
             return
-        if message in [*self._excerpt.logs.cited_actions, *trail.broken_rules]:
+        if message in [*self._excerpt.logs.cited_actions, *trail.violated_rules]:
             words = words_for(message.name, message.fields, self._info.vocabulary.message_captions.get(message.name))
             yield Note(time_ns=message.row.time, lifelines=(message.sender,), text=f"to itself: {words}")
 
@@ -141,7 +141,7 @@ class Notes:
         row, excerpt = event.row, self._excerpt
         if row.id in excerpt.scope.evidence.event_ids:
             return StepRank.ESSENTIAL
-        if excerpt.trail and event in [*excerpt.trail.broken_rules, *excerpt.trail.unlabelled_events]:
+        if excerpt.trail and event in [*excerpt.trail.violated_rules, *excerpt.trail.unlabelled_events]:
             return StepRank.CLUE
         if event not in excerpt.actions or row.event not in excerpt.logs.notable_event_names:
             return None

@@ -23,7 +23,7 @@ from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.row import FaultRow
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import MAX_DISTANCE
-from chaosctl.reports.sequence.excerpt.scope import MAX_FAULTS, is_scripted
+from chaosctl.reports.sequence.excerpt.scope import MAX_FAULTS, has_few_calls
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Action, Delivered, Entry, Thread, TracedMessage
 
@@ -41,7 +41,7 @@ class Priorities:
     def __init__(self, recording: Recording, excerpt: Excerpt, drawn: Sequence[DrawnStep]) -> None:
         self._excerpt = excerpt
         self._drawn = drawn
-        self._is_scripted = is_scripted(recording)
+        self._has_few_calls = has_few_calls(recording)
         self._clients = {row.client for row in recording.operations}
         # The steps of requests and answers, by index in the history. A `thread` is the index of a call's request.
         self._step_by_row = {entry.index: step for entry, step in drawn if isinstance(entry, Operation)}
@@ -105,7 +105,7 @@ class Priorities:
         calls = self._excerpt.calls
         # The operations of a script may race. The first to succeed has won, and the others adopt its result. So the
         # winner's answer matters most, then all requests, and then the other answers.
-        if self._is_scripted:
+        if self._has_few_calls:
             ordered = sorted(calls.values(), key=lambda call: (call.outcome != "ok", call.ended_ns))
             answers = [self._step_by_row[call.last.index] for call in ordered]
             requests = [self._step_by_row[thread] for thread in calls]

@@ -34,7 +34,7 @@ class RowChooser:
         for group in groups:
             self._keep_if_room(self._with_causes(group))
         self._fill_remaining_rows([position for position in ranked if position not in grouped])
-        self._close_gaps_of_one_arrow()
+        self._close_folds_of_one_arrow()
         return self._kept
 
     def _priority(self, position: int) -> tuple[StepRank, int, int]:
@@ -51,11 +51,11 @@ class RowChooser:
 
     def _fill_remaining_rows(self, ranked: list[int]) -> None:
         candidates = [position for position in ranked if self._steps[position].rank != StepRank.REPEAT]
-        # A step that opens a new gap takes two rows. If it does not fit, one of the next few candidates still may.
+        # A step that opens a new fold takes two rows. If it does not fit, one of the next few candidates still may.
         for position in candidates[: CANDIDATES_PER_ROW * self._limit]:
             self._keep_if_room(self._with_causes({position}))
 
-    def _close_gaps_of_one_arrow(self) -> None:
+    def _close_folds_of_one_arrow(self) -> None:
         """Show an arrow in place of the mark "1 more arrow", which takes as much room."""
         for position in sorted(self._kept):
             if position + 2 in self._kept and isinstance(self._steps[position + 1], Arrow):
@@ -77,7 +77,7 @@ class RowChooser:
 
 
 def rows_needed(steps: Sequence[Step], positions: set[int]) -> int:
-    """Count a row for each position, and one for each later gap that hides an arrow.
+    """Count a row for each position, and one for each later fold that hides an arrow.
 
     Of arrows 1 to 7, keeping 2, 3 and 6 takes five rows: 2, 3, "2 more arrows", 6, "1 more arrow".
     """

@@ -21,7 +21,7 @@ MAX_LOOKBACK = 40
 """How many earlier rows a step may join."""
 
 
-NoteKind = Literal["event", "leads", "steps-down", "fault", "pause", "recovery", "violation", "gap"]
+NoteKind = Literal["event", "leads", "steps-down", "fault", "pause", "recovery", "violation", "fold"]
 
 
 class StepRank(IntEnum):
@@ -127,7 +127,7 @@ class Note(_Step):
     rank: StepRank = StepRank.STEP
     topic: str = ""
     folded: tuple["Step", ...] = ()
-    """The steps that a gap stands for."""
+    """The steps that a fold stands for."""
 
 
 Step = Arrow | Note

@@ -35,7 +35,7 @@ MAX_ROLE_LINES = 3
 MAX_LINES_PER_ROW = 2
 
 SIGN_BY_STATUS = {"running": "│", "leader": "┃", "paused": "┊", "down": " "}
-SIGN_BY_NOTE_KIND = {"fault": "✗", "violation": "✗", "pause": "‖", "gap": "⋮"}
+SIGN_BY_NOTE_KIND = {"fault": "✗", "violation": "✗", "pause": "‖", "fold": "⋮"}
 TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
 
 
@@ -53,7 +53,7 @@ def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
     lines = [" " * margin + heading for heading in layout.headings()]
     last_time = ""
     for row in rows:
-        time = "" if row.is_gap else time_text(row.step.time_ns)
+        time = "" if row.is_fold else time_text(row.step.time_ns)
         first, *others = layout.draw(row)
         shown_time = "" if time == last_time else time
         lines.append(shown_time.ljust(margin) + first)
@@ -248,8 +248,8 @@ def _shortened(name: str, room: int) -> str:
 
 
 def _label_column(label: str, columns: Sequence[int]) -> int | None:
-    """Return where a label begins in the widest gap between an arrow's lifelines, or None if it does not fit."""
-    left, right = max(pairwise(columns), key=lambda gap: gap[1] - gap[0])
+    """Return where a label begins in the widest space between an arrow's lifelines, or None if it does not fit."""
+    left, right = max(pairwise(columns), key=lambda pair: pair[1] - pair[0])
     first, last = left + ARROW_END_COLUMNS, right - ARROW_END_COLUMNS
     spare = last - first + 1 - len(label)
     if spare < 0:

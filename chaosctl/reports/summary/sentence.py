@@ -65,7 +65,7 @@ def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
 def _lead_up(run: StoredRun, harm: FoundHarm | None, diagram: Diagram | None, seen_ns: int) -> str:
     """Return the words before the outcome of a failure, such as "n2 crashed, so ". They are "" if no fault is known.
 
-    Without `harm`, the outcome is a broken rule, which itself tells how the system reacted.
+    Without `harm`, the outcome is a violated rule, which itself tells how the system reacted.
     """
     recording = run.recording
     faults = _causes_of(run, harm)

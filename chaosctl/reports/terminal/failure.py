@@ -92,7 +92,7 @@ def _checks_title(summary: Summary, groups: list[CheckGroup]) -> str:
 
 
 def _main_texts(summary: Summary, main: Explanation) -> list[str]:
-    """Return the rule of the first check and how it was broken, with the evidence that no diagram can show."""
+    """Return the rule of the first check and how it was violated, with the evidence that no diagram can show."""
     evidence = list(dict.fromkeys(main.check.evidence))  # Several anomalies may cite the same transactions.
     if cycle := main.check.cycle:  # What follows the edges of the cycle is about further anomalies.
         edges = tuple(step.why for step in cycle.steps)

@@ -52,7 +52,7 @@ TIMELINE_STYLES = {"fault": "red", "axis": "dim"}
 
 MAX_LOG_LINES = 300
 
-EVIDENCE_GAP = 3
+EVIDENCE_SPACING = 3
 
 
 def standard_console() -> Console:
@@ -147,11 +147,11 @@ def _result_heading(line: ResultLine, symbols: Symbols, width: int, *, is_expect
 
 def _evidence_table(explanation: Explanation, width: int) -> RenderableType:
     """Lay out the labelled rows below a check that did not pass."""
-    parts = table_rows(explanation.rows, "<<", width, gap=EVIDENCE_GAP)
+    parts = table_rows(explanation.rows, "<<", width, spacing=EVIDENCE_SPACING)
     for (label, _), row in zip(explanation.rows, parts, strict=True):
         row.stylize("dim", INDENT, INDENT + len(label))
     if explanation.next_command:  # It stays outside the table, which would wrap it, but lines up with the columns.
-        label = "next".ljust(len("evidence") + EVIDENCE_GAP)
+        label = "next".ljust(len("evidence") + EVIDENCE_SPACING)
         parts.append(unwrapped_line(f"  {label}{explanation.next_command}"))
     return Group(*parts)
 
@@ -187,7 +187,7 @@ def _metrics_section(run: StoredRun, width: int, *, show_all: bool) -> Renderabl
     """Return the metrics by phase: the main ones, or all."""
     phases, rows, notes = tables.metric_table(run, show_all=show_all)
     headings = (tables.metrics_title(run), *(phases if len(phases) > 1 else [""] * len(phases)))
-    parts = table_rows([headings, *rows], "<" + ">" * len(phases), width, indent=0, gap=1)
+    parts = table_rows([headings, *rows], "<" + ">" * len(phases), width, indent=0, spacing=1)
     parts[0].stylize("bold")
     parts += [unwrapped_line(wrap_text(note, width), "dim") for note in notes]
     omitted = len(run.metrics or {}) - tables.MAX_METRICS

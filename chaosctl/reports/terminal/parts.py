@@ -30,12 +30,12 @@ from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import shorten, wrap_words
 
-VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}
-"""The Rich style of each verdict. A run is "broken" if it ended without one."""
+VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "error": "bold red"}
+"""The Rich style of each verdict. A run has "error" if it ended without one."""
 
 # Widths, in characters.
 INDENT = 2
-COLUMN_GAP = 2
+COLUMN_SPACING = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
 MIN_QUOTE_WIDTH = 30
 
@@ -82,7 +82,7 @@ def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = 
 
 def named_rows(rows: Sequence[SummaryRow], symbols: Symbols, width: int, *, is_expected: bool) -> Iterator[Text]:
     """Lay out names and texts in two columns. Only the row of a threshold repeats the name above it."""
-    column = INDENT + min(width // 3, max(len(row.name) for row in rows)) + COLUMN_GAP
+    column = INDENT + min(width // 3, max(len(row.name) for row in rows)) + COLUMN_SPACING
     previous_name = ""
     for row in rows:
         style = verdict_style(row.result, is_expected=is_expected) if row.result else ""
@@ -108,7 +108,7 @@ def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
 def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
     """Lay out the time and text of facts, below an empty line."""
     time_width = max((len(time) for time, _ in rows), default=0)
-    text_column = INDENT + time_width + COLUMN_GAP
+    text_column = INDENT + time_width + COLUMN_SPACING
     lines = []
     for time, text in rows:
         has_command = time == LEFT_OUT  # This row stands for omitted facts, and says how to see them.
@@ -122,7 +122,7 @@ def outline_block(outline: Outline, lines: Sequence[Line], symbols: Symbols, wid
     rows = [line.row for line in lines]
     heading, drawings = narrow_lines(outline.diagram, rows, symbols)
     time_width = max(len(time_text(line.row.step.time_ns)) for line in lines)
-    text_width = width - (INDENT + len(heading) + time_width + COLUMN_GAP)
+    text_width = width - (INDENT + len(heading) + time_width + COLUMN_SPACING)
     count = f"{len(lines)} of {len(outline.lines)} steps" if len(lines) < len(outline.lines) else ""
     remark = join_nonempty(", ", count, *narrow_legend(rows, symbols))
     texts = [Text.assemble((f"  {heading.rstrip()}", "bold"), (remark and f" ({remark})", "dim"))]
@@ -168,7 +168,7 @@ def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[Rende
     headings, *rows = table
     indented_rows = [[" " * INDENT + name, *cells] for name, *cells in rows]
     alignments = "<" + ">" * (len(headings) - 2) + "<"
-    lines = table_rows([headings, *indented_rows], alignments, width, indent=0, gap=COLUMN_GAP + 1)
+    lines = table_rows([headings, *indented_rows], alignments, width, indent=0, spacing=COLUMN_SPACING + 1)
     lines[0].stylize("bold")
     return ["", *lines]
 
@@ -210,19 +210,19 @@ def title(text: str, width: int = MAX_TEXT_WIDTH) -> Text:
 
 
 def table_rows(
-    rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT, gap: int = COLUMN_GAP
+    rows: Sequence[Sequence[str]], alignments: str, width: int, *, indent: int = INDENT, spacing: int = COLUMN_SPACING
 ) -> list[Text]:
     """Lay out a table without borders. `alignments` has "<" or ">" for each column, and cells wrap to fit `width`.
 
     We do not use Rich's tables, because they break or cut a word that is wider than its column.
     """
-    widths = _column_widths(rows, room=width - indent - gap * (len(alignments) - 1))
+    widths = _column_widths(rows, room=width - indent - spacing * (len(alignments) - 1))
     texts = []
     for row in rows:
         cells = [wrap_words(glue_units(cell), column_width) for cell, column_width in zip(row, widths, strict=True)]
         lines = []
         for pieces in zip_longest(*cells, fillvalue=""):
-            line = (" " * gap).join(map(_aligned, pieces, alignments, widths))
+            line = (" " * spacing).join(map(_aligned, pieces, alignments, widths))
             lines.append(" " * indent + line.replace("\N{NO-BREAK SPACE}", " ").rstrip())
         texts.append(unwrapped_line("\n".join(lines)))
     return texts

@@ -27,7 +27,7 @@ MIN_OUTLINE_ROWS = 8
 """The outline of a failure may always take this many rows, because fewer steps would not explain the failure."""
 
 MIN_DIAGRAM_ROWS = 13
-"""The diagram of a failure may always take this many rows. A shorter diagram would have more gaps than arrows."""
+"""The diagram of a failure may always take this many rows. A shorter diagram would have more folds than arrows."""
 
 
 def render(run: StoredRun, console: Console, longer_command: str = "") -> None:

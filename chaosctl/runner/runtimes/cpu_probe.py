@@ -100,7 +100,7 @@ MIN_CPU_SHARE = 0.01
 
 
 def measure_stalls() -> StallSummary:
-    """Read the clock in a busy loop. Gaps between readings are times in which this process had no CPU."""
+    """Read the clock in a busy loop. Stalls between readings are times in which this process had no CPU."""
     start_s = time.monotonic()
     last_reading_s = start_s
     cpu_before_s = time.process_time()
@@ -108,14 +108,14 @@ def measure_stalls() -> StallSummary:
     sum_of_squares = 0.0
     while last_reading_s - start_s < _probe_duration_s(longest_s):
         now_s = time.monotonic()
-        gap_s = now_s - last_reading_s
-        longest_s = max(longest_s, gap_s)
-        sum_of_squares += gap_s**2
+        stall_s = now_s - last_reading_s
+        longest_s = max(longest_s, stall_s)
+        sum_of_squares += stall_s**2
         last_reading_s = now_s
 
     elapsed_s = last_reading_s - start_s
-    # Work arrives during a gap of length t with probability t / elapsed, and then waits t / 2 on average.
-    # The longest gap is left out: even an idle machine may have one, and it would dominate so short a probe.
+    # Work arrives during a stall of length t with probability t / elapsed, and then waits t / 2 on average.
+    # The longest stall is left out: even an idle machine may have one, and it would dominate so short a probe.
     mean_s = (sum_of_squares - longest_s**2) / 2 / elapsed_s
     cpu_share = (time.process_time() - cpu_before_s) / elapsed_s
     return StallSummary(longest_s, mean_s, max(cpu_share, MIN_CPU_SHARE))

@@ -157,7 +157,7 @@ MAX_WEAKENING_FACTOR = 2.0
 
 # A repeated fault may start again shortly after its previous occurrence ends.
 P_REPEAT_AFTER_END = 0.5
-MEAN_REPEAT_GAP_S = 0.1
+MEAN_REPEAT_INTERVAL_S = 0.1
 
 
 def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
@@ -175,7 +175,7 @@ def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
 
     length = fault.model_copy(update=changes).length()
     if fault.every is not None and length is not None and random.random() < P_REPEAT_AFTER_END:
-        every = length.low + random.expovariate(1 / MEAN_REPEAT_GAP_S)
+        every = length.low + random.expovariate(1 / MEAN_REPEAT_INTERVAL_S)
         changes["every"] = Range(every, every)
     return changes
 

@@ -68,7 +68,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "unexcused": state.gate.unexcused_texts(state.as_runs(), state.experiment),
         "groups": [_failure_group(name, group, failure_folders) for name, group in state.failure_groups().items()],
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
-        "broken": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
+        "errors": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
         "died": {str(seed): why for seed, why in sorted(state.worker_crashes.items())},
         "faults": dict(faults_by_kind.most_common()),
         "leader_changes": sum(result.leader_changes for result in state.results),

@@ -279,17 +279,17 @@ class Verification:
     def _search(self, operations: int, bounds: Bounds) -> Work[ExhaustiveSearch]:
         """Run one exhaustive search to its end, and return it.
 
-        We start over whenever the `Memo` becomes stale, as when a check reads an event that we have ignored so far.
+        We start over whenever the `Memo` becomes obsolete, as when a check reads an event that we have ignored so far.
         """
         while True:
-            if self._memo.is_stale:
+            if self._memo.is_obsolete:
                 self._memo = Memo(self.model, self.judge)
             if operations in self._searches:
                 self._earlier_state_count += self._searches[operations].state_count
             memo = self._memo  # Another task may replace it while we pause.
             search = self._searches[operations] = ExhaustiveSearch(memo, operations, bounds)
             yield from search.run(self._confirm)
-            if not memo.is_stale:
+            if not memo.is_obsolete:
                 return search
 
     def _test_what_the_model_lacks(self, bounds: Bounds) -> Work[None]:

@@ -41,8 +41,8 @@ OnViolation = Callable[[frozenset[str], Work[Trace]], Work[None]]
 class Memo:
     """The transitions and histories that searches with different bounds can share.
 
-    It becomes *stale* when a check reads a kind of event that it has not read before, because both tables have left
-    such events out. It also becomes stale when a node first reads its clock, because the model then starts that node
+    It becomes *obsolete* when a check reads a kind of event that it has not read before, because both tables have left
+    such events out. It also becomes obsolete when a node first reads its clock, because the model then starts that node
     anew.
     """
 
@@ -56,7 +56,7 @@ class Memo:
         self.histories = HistoryTable(judge)
 
     @property
-    def is_stale(self) -> bool:
+    def is_obsolete(self) -> bool:
         return self.reads != self.judge.reads or self.unstarted != self.model.unstarted
 
 
@@ -88,11 +88,11 @@ class ExhaustiveSearch:
         return self._queue.state_count
 
     def run(self, on_violation: OnViolation) -> Work[None]:
-        """Visit all states, unless the memo becomes stale, which makes the search worthless. Raises CannotVerify."""
+        """Visit all states, unless the memo becomes obsolete, which makes the search worthless. Raises CannotVerify."""
         self._queue.add(0, self._first_state())
         for level, state in self._queue.drain():
             violated = yield from self._violated_in(state)
-            if self._memo.is_stale:
+            if self._memo.is_obsolete:
                 return
             if violated:
                 self.violated |= violated
@@ -174,12 +174,12 @@ class ExhaustiveSearch:
         return self._memo.judge.judge(log.finish(), has_messages=False)
 
     def _check_invariants(self, invariants: InvariantChecker, state: State, on_violation: OnViolation) -> Work[None]:
-        """Report the broken invariants. Unlike checks, they look into nodes, so each has a `Choice` that breaks it."""
-        choices = yield from invariants.broken_in(state)
+        """Report the violated invariants. Unlike checks, they look into nodes, so each has a `Choice` that breaks it."""
+        choices = yield from invariants.violated_in(state)
         self.passed |= invariants.evaluated
-        for broken, choice in choices.items():
-            self.violated |= broken
-            violated = broken | (yield from self._violated_in(state))
+        for names, choice in choices.items():
+            self.violated |= names
+            violated = names | (yield from self._violated_in(state))
             yield from on_violation(violated, self._path_to_choice(invariants, state, choice))
 
     # Finding the run behind a violation.

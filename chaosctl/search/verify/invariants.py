@@ -55,7 +55,7 @@ class _Views(NamedTuple):
 
 
 class InvariantChecker:
-    """The search calls `note_views` for each node that it explores, and then asks what is `broken_in` the state."""
+    """The search calls `note_views` for each node that it explores, and then asks what is `violated_in` the state."""
 
     def __init__(self, model: StateSpace, transitions: TransitionTable, finder: MoveFinder) -> None:
         scope = model.scope
@@ -69,7 +69,7 @@ class InvariantChecker:
         self._nodes_with_variables = [scope.nodes.index(node) for node in scope.info.vocabulary.nodes_with_variables]
         self._views: dict[Situation, _Views] = {}
         self._by_views_and_budget: dict[tuple[tuple[_Views, ...], Cost], BreakingChoices] = {}
-        self._broken_by = cache(self._evaluate)
+        self._violated_by = cache(self._evaluate)
         self._decode = cache(lambda variables: Variables(msgspec.json.decode(variables)))
         self._passing_variables = cache(passing_variables)
 
@@ -80,7 +80,7 @@ class InvariantChecker:
             passing = yield from self._passing_views(state, node, paths)
             self._views[self._finder.situation(state, node)] = _Views(resting, frozenset(passing) - resting)
 
-    def broken_in(self, state: State) -> Work[BreakingChoices]:
+    def violated_in(self, state: State) -> Work[BreakingChoices]:
         situations = [self._finder.situation(state, node) for node in self._nodes_with_variables]
         # The search leaves a node unexplored only for a move that changes no node, such as a refusal. We then lose
         # nothing, because the next state has all the views of this state.
@@ -138,8 +138,8 @@ class InvariantChecker:
         first_choices: BreakingChoices = {}
         for number, choice in enumerate(_choices(views), 1):
             values, debts = zip(*choice, strict=True)
-            if fit_together(debts, budget) and (broken := self._broken_by(values)):
-                first_choices.setdefault(broken, choice)
+            if fit_together(debts, budget) and (violated := self._violated_by(values)):
+                first_choices.setdefault(violated, choice)
             if number % CHOICES_PER_TURN == 0:
                 yield
         return first_choices

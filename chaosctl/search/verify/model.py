@@ -186,7 +186,7 @@ class StateSpace:
     def _machine_in(self, wanted: NodeState) -> ModelMachine:
         """Return a machine whose node is in this state, by starting a node and repeating the inputs that lead there.
 
-        We can often reuse the last machine instead, because most messages are stale and leave its state unchanged.
+        We can often reuse the last machine instead, because most messages are obsolete and leave its state unchanged.
         """
         if self._last_used is not None:
             state, machine = self._last_used

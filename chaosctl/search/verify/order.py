@@ -25,7 +25,7 @@ class Position(NamedTuple):
 
     The count continues after a restart, so that a message from before a crash cannot arrive after a later message.
     """
-    may_follow_gap: bool
+    may_follow_loss: bool
     """Whether it may arrive although the message before it has not, which is then lost."""
 
 
@@ -38,9 +38,9 @@ class LinkOrder:
     """For each receiver, how many messages this node has sent to it."""
     arrived: Counter[str] = field(default_factory=Counter)
     """For each sender, the number of its latest message that has arrived here."""
-    broken_to: frozenset[str] = frozenset()
+    reset_to: frozenset[str] = frozenset()
     """The nodes to which this node has sent nothing since it crashed. Its next message to each may follow a gap."""
-    broken_from: frozenset[str] = frozenset()
+    reset_from: frozenset[str] = frozenset()
     """The nodes from which nothing new has arrived since this node crashed. Their next message may follow a gap."""
 
     def next_position(self, sender: str, dest: str) -> Position | None:
@@ -48,9 +48,9 @@ class LinkOrder:
         if not self.scope.has_ordered_links:
             return None
         self.sent[dest] += 1
-        may_follow_gap = self.scope.may_lose or dest in self.broken_to
-        self.broken_to -= {dest}
-        return Position(sender, self.sent[dest], may_follow_gap)
+        may_follow_loss = self.scope.may_lose or dest in self.reset_to
+        self.reset_to -= {dest}
+        return Position(sender, self.sent[dest], may_follow_loss)
 
     def may_arrive(self, position: Position | None) -> bool:
         """Return whether a message may arrive now, for the first time or as a duplicate."""
@@ -61,17 +61,17 @@ class LinkOrder:
             return False
         if position.number <= last_arrived + 1:  # A duplicate of the last message, or the next one.
             return True
-        return position.may_follow_gap or position.sender in self.broken_from
+        return position.may_follow_loss or position.sender in self.reset_from
 
     def note_arrival(self, position: Position | None) -> None:
         assert self.may_arrive(position), "the caller has checked that the message may arrive"
         if position is not None and position.number > self.arrived[position.sender]:
             self.arrived[position.sender] = position.number
-            self.broken_from -= {position.sender}
+            self.reset_from -= {position.sender}
 
     def note_crash(self) -> None:
         if self.scope.has_ordered_links and not self.scope.may_lose:
-            self.broken_to = self.broken_from = frozenset(self.scope.nodes)
+            self.reset_to = self.reset_from = frozenset(self.scope.nodes)
 
     def copy(self) -> Self:
         return replace(self, sent=self.sent.copy(), arrived=self.arrived.copy())
@@ -79,5 +79,5 @@ class LinkOrder:
     def state(self) -> str:
         """Return a text that is equal for two nodes only if their links are in the same state."""
         return str(
-            [sorted(self.sent.items()), sorted(self.arrived.items()), sorted(self.broken_to), sorted(self.broken_from)]
+            [sorted(self.sent.items()), sorted(self.arrived.items()), sorted(self.reset_to), sorted(self.reset_from)]
         )

@@ -274,7 +274,7 @@ class SystemDriver:
             with self._classifying_errors(method):
                 answer = method(client, *arguments)
         except Refused as refused:
-            if not refused.is_broken:
+            if not refused.is_disconnected:
                 idle_clients.append(client)
             raise
         idle_clients.append(client)

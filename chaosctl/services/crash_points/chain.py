@@ -17,7 +17,7 @@ from chaosctl.experiment.fault_table import POWER_CUT, When
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.node.file_points import STOP, torn_file
-from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, GAP_S, rounded
+from chaosctl.services.experiment.timetable import FIRST_FAULT_AT_S, STEP_INTERVAL_S, rounded
 
 DOWN_S = 0.05
 """How long a crashed node stays down. This is so short that the node is back before the others notice."""
@@ -54,7 +54,7 @@ class CrashChain(NamedTuple):
 
     def faults(self, number: int, *, is_last: bool) -> list[Fault]:
         """Return the faults of this chain. `number` is its position in its run, counted from 1."""
-        at_s = FIRST_FAULT_AT_S + (number - 1) * (GAP_S + DOWN_S)
+        at_s = FIRST_FAULT_AT_S + (number - 1) * (STEP_INTERVAL_S + DOWN_S)
         shared = {"target": self.target, "at": rounded(at_s), "adaptive": True}
         faults: list[Fault] = [Operator(name=f"action-{number}", command=self.action)] if self.action else []
         for position, crash in enumerate(self.crashes, 1):

@@ -17,7 +17,7 @@ from chaosctl.faults.partition import Partition
 FIRST_FAULT_AT_S = 1.5
 
 
-GAP_S = 0.4
+STEP_INTERVAL_S = 0.4
 """Time between the recovery from one fault and the start of the next."""
 
 
@@ -70,13 +70,13 @@ def schedule(steps: Sequence[PlannedStep], stretch: float, *, elects: bool = Fal
             if elects and may_split_brain and not part.fault.is_failover():
                 keys["until"] = ONE_LEADER
             faults.append(part.fault.model_copy(update=keys))
-        at_s += step.step_length_s + GAP_S
+        at_s += step.step_length_s + STEP_INTERVAL_S
     return faults
 
 
 def needed_s(steps: Sequence[PlannedStep]) -> float:
     """Return the `duration` of an experiment with these steps."""
-    return round(FIRST_FAULT_AT_S + sum(step.step_length_s + GAP_S for step in steps), 3)
+    return round(FIRST_FAULT_AT_S + sum(step.step_length_s + STEP_INTERVAL_S for step in steps), 3)
 
 
 def rounded(seconds: float) -> Range:

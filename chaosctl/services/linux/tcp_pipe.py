@@ -485,7 +485,7 @@ class Endpoint:
         try:
             data = await _receive_some(self.stream.socket)
         except OSError as error:
-            self._note_broken(error)
+            self._note_failure(error)
             return b""
         except trio.ClosedResourceError:
             # We have closed the socket ourselves. After `disconnect_during`, we go on with the new socket. After
@@ -523,14 +523,14 @@ class Endpoint:
             else:
                 await self.stream.send_eof()
         except trio.BrokenResourceError as error:
-            self._note_broken(error.__cause__)
+            self._note_failure(error.__cause__)
 
     def send_nowait(self, data: bytes) -> bytes:
         """Send what fits into the socket's buffer, and return the rest."""
         try:
             return data[os.write(self.stream.socket.fileno(), data) :]
         except ConnectionError as error:
-            self._note_broken(error)
+            self._note_failure(error)
         except OSError:
             pass  # The buffer is full, or `send` will meet the same error.
         return data
@@ -564,7 +564,7 @@ class Endpoint:
         zero = struct.pack("i", 0)
         return fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, zero) != zero
 
-    def _note_broken(self, error: BaseException | None) -> None:
+    def _note_failure(self, error: BaseException | None) -> None:
         # Linux reports a reset only to the first call that meets it. If that is `send`, then `receive` sees what looks
         # like an orderly close. So we remember the reset here, for both.
         self.was_reset |= isinstance(error, ConnectionResetError)

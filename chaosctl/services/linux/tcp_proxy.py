@@ -178,7 +178,7 @@ class Forwarder:
         labels = self.run.labeller.open(client.nodes, server.nodes[0]) if self.run.labeller else None
         requests = Pipe(self._context, client, server, labels, from_client=True)
         responses = Pipe(self._context, server, client, labels, from_client=False)
-        is_broken = False
+        is_disconnected = False
         try:
             # Connect to the server only after the client's SYN has passed the delays and partitions of the link.
             await requests.handshake()
@@ -186,11 +186,11 @@ class Forwarder:
             self._server_by_client[client] = server
             await _run_until_closed(requests, responses)
         except* OSError:
-            is_broken = True
+            is_disconnected = True
         self._server_by_client.pop(client, None)
         if labels is not None:
             labels.close()
-        if is_broken:
+        if is_disconnected:
             # Usually both sides get a reset at once. But if one side has *forgotten* the connection, as after a power
             # cut, the other must not learn that until it sends something. The pipe to the side that forgot awaits this.
             half_open_pipe = requests if server.has_forgotten.is_set() else responses

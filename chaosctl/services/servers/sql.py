@@ -159,7 +159,7 @@ class SqlSystem(System):
             except client.Error:  # The connection is broken.
                 if is_committing:
                     raise
-                raise Refused(str(error), is_broken=True) from error
+                raise Refused(str(error), is_disconnected=True) from error
             raise Refused(str(error), ErrorCode.TXN_CONFLICT) from error
         return answer
 

@@ -48,17 +48,19 @@ VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acqui
 
 
 class Refused(Exception):
-    """The operation was rejected, and definitely had no effect. With `is_broken`, the client is not reused.
+    """The operation was rejected, and definitely had no effect. With `is_disconnected`, the client is not reused.
 
     The default `code` counts as an outage. A rejection by a healthy server, as for a held lock, is PRECONDITION_FAILED.
     After the default code, the client retries the operation on another node. `status` is as in `Operation`.
     """
 
-    def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False, status: int = 0) -> None:
+    def __init__(
+        self, text: str, code: ErrorCode | None = None, *, is_disconnected: bool = False, status: int = 0
+    ) -> None:
         super().__init__(text)
         self.status = status
         self.code = ErrorCode.TEMPORARILY_UNAVAILABLE if code is None else code
-        self.is_broken = is_broken
+        self.is_disconnected = is_disconnected
         self.has_default_code = code is None  # If so, the adapter may remind the author to choose a code.
 
 

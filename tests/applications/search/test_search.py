@@ -71,11 +71,13 @@ class FakeInstance:
         if isinstance(step, CurrentActivity | ScenarioPassed | ReadyForTrials):
             return self.listener(step)
         self.trials.append(step.name)
-        is_broken = chance.random() < self.cluster.wreck_rate
+        is_unrecoverable = chance.random() < self.cluster.wreck_rate
         if step.name == self.cluster.sharing_trial:
             self.listener(Shares(file="file", why_not_twice=self.cluster.why_not_twice, within_s=0))
-        self.steps += [Finish()] * is_broken
-        return self.listener(TrialDone(suspects=suspects_in(step.name), is_serialized=False, is_broken=is_broken))
+        self.steps += [Finish()] * is_unrecoverable
+        return self.listener(
+            TrialDone(suspects=suspects_in(step.name), is_serialized=False, is_unrecoverable=is_unrecoverable)
+        )
 
 
 def suspects_in(name):

@@ -16,12 +16,12 @@ from chaosctl.patterns.elections.suspicion import FixedTimeout, NfdOptions, NfdS
 from tests.patterns.fake_calls import FakeCalls
 
 
-def phi_after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
+def phi_after(intervals: list[float], threshold: float = 8.0) -> PhiAccrual:
     """Return a detector that has heard heartbeats at these intervals."""
     now = 0.0
     detector = PhiAccrual(threshold, 0.1, now=now)
-    for gap in gaps:
-        now += gap
+    for interval in intervals:
+        now += interval
         detector.record_heartbeat(now)
     return detector
 
@@ -52,11 +52,11 @@ def test_nfd_s_counts_from_the_scheduled_send_time():
 
 def test_phi_accrual_timeout_matches_its_threshold():
     detector = phi_after([0.08, 0.12] * 100, threshold=3.0)
-    mean_gap_s = 0.1
+    mean_interval_s = 0.1
     standard_deviation_s = 0.02
-    z_score = (detector.fresh_until - detector.last_heartbeat_at - mean_gap_s) / standard_deviation_s
-    chance_of_a_longer_gap = 0.5 * math.erfc(z_score / math.sqrt(2))
-    assert chance_of_a_longer_gap == pytest.approx(1e-3, rel=1e-6)  # 10 ** -threshold
+    z_score = (detector.fresh_until - detector.last_heartbeat_at - mean_interval_s) / standard_deviation_s
+    chance_of_a_longer_interval = 0.5 * math.erfc(z_score / math.sqrt(2))
+    assert chance_of_a_longer_interval == pytest.approx(1e-3, rel=1e-6)  # 10 ** -threshold
 
 
 def test_phi_accrual_waits_longer_for_irregular_heartbeats():
@@ -64,7 +64,7 @@ def test_phi_accrual_waits_longer_for_irregular_heartbeats():
     assert 0.1 < even.timeout() < uneven.timeout() / 2
 
 
-def test_the_heartbeat_that_starts_phi_accrual_is_no_gap_of_zero():
+def test_the_heartbeat_that_starts_phi_accrual_is_no_interval_of_zero():
     assert phi_after([0.0]).timeout() == phi_after([]).timeout()
 
 

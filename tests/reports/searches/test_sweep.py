@@ -32,7 +32,7 @@ ALL_PASSED = {
     "unknown_reasons": [],
     "groups": [],
     "unknown": [],
-    "broken": [],
+    "errors": [],
     "died": {},
     "is_closed_loop": False,
     "client_kind": "failover",
@@ -51,7 +51,7 @@ QUANTILES = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.999
 
 def render_with(**changes):
     """Return the report of ALL_PASSED with some fields replaced."""
-    for key in changes.keys() & {"groups", "unknown", "broken"}:
+    for key in changes.keys() & {"groups", "unknown", "errors"}:
         changes[key] = [{"fault": "", "run": "", "file": "", "details": []} | group for group in changes[key]]
     return sweep_text.render(ALL_PASSED | changes, ASCII)
 
@@ -94,7 +94,7 @@ def test_swarm_choices_are_listed():
     ("changes", "word"),
     [
         ({"died": {"7": "its worker was killed by SIGKILL"}}, "RUN ERROR"),
-        ({"broken": [{"count": 1, "why": "n1 ended", "seeds": [3]}]}, "RUN ERROR"),
+        ({"errors": [{"count": 1, "why": "n1 ended", "seeds": [3]}]}, "RUN ERROR"),
         ({"unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "UNKNOWN"),
         ({"passed": 0}, "UNKNOWN"),
         ({"failed": 1, "unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "FAIL"),

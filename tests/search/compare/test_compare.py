@@ -208,7 +208,7 @@ def test_unexpected_column_is_explained():
         (["pass", "pass"], ExitCode.PASSED),
         (["pass", "unknown"], ExitCode.UNKNOWN),
         (["unknown", "fail"], ExitCode.REGRESSED),
-        (["fail", "broken"], ExitCode.RUN_ERROR),
+        (["fail", "error"], ExitCode.RUN_ERROR),
     ],
 )
 def test_the_worst_column_decides_the_exit_code(verdicts, code):
@@ -314,7 +314,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     results = [result for _job, result in run_jobs(jobs)]
 
     assert [(result.verdict, result.why) for result in results] == [
-        ("broken", f"node n1 of seed {seed} would not start") for seed in comparison.seeds
+        ("error", f"node n1 of seed {seed} would not start") for seed in comparison.seeds
     ]
 
 

@@ -25,8 +25,8 @@ class Handler(http.server.SimpleHTTPRequestHandler):
         time.sleep(float(os.environ.get("SLEEP", 0)))
         with open("posts", "a") as posts:
             print(self.path, file=posts)
-        is_broken = is_restarted and self.path.endswith("pay") and os.environ.get("BUG")
-        self.send_response(int(is_broken or (409 if self.path == "/taken" else 200)))
+        is_disconnected = is_restarted and self.path.endswith("pay") and os.environ.get("BUG")
+        self.send_response(int(is_disconnected or (409 if self.path == "/taken" else 200)))
         self.end_headers()
 
 http.server.HTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()

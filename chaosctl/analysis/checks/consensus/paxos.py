@@ -69,7 +69,7 @@ class PromiseKept:
     def judge(self, recording: Recording) -> CheckResult:
         events: list[Promised | Accepted] = events_of(recording, Promised, Accepted)
         for node, acceptor_events in group_by_node(events).items():
-            if violation := _find_broken_promise(node, acceptor_events):
+            if violation := _find_violated_promise(node, acceptor_events):
                 return violation
         accepted = sum(isinstance(event, Accepted) for event in events)
         return passed("No acceptor accepted a ballot below its promise.", accepted=accepted)
@@ -217,7 +217,7 @@ def _proposal_evidence(event: ProposalEvent) -> Evidence:
     return event_evidence(event, f"{event.name} {value_text(event.value)} under ballot {_ballot_text(event.ballot)}")
 
 
-def _find_broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
+def _find_violated_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
     """Find an acceptance below an earlier promise among the events of one acceptor."""
     highest_promises: dict[int | None, Promised] = {}  # By slot. None stands for all slots.
     for event in events:

@@ -169,9 +169,9 @@ class _LogHistory:
         for poll in self.polls:
             for key, entries in poll.result.items():
                 if entries:
-                    yield from self._find_gaps_in_poll(poll, key, known_offsets[key])
+                    yield from self._find_skips_in_poll(poll, key, known_offsets[key])
 
-    def _find_gaps_in_poll(self, poll: Call, key: LogKey, known_offsets: list[int]) -> Iterator[CheckResult]:
+    def _find_skips_in_poll(self, poll: Call, key: LogKey, known_offsets: list[int]) -> Iterator[CheckResult]:
         """Compare a poll with `known_offsets`, the sorted offsets at which any call showed a message in this log."""
         offsets = [offset for offset, _value in poll.result[key]]
         start = poll.invoked.value.get(key, 0)

@@ -300,9 +300,9 @@ def _find_impossible_balance(audit: Audit, opening: dict[str, int], transfers: l
                 if call.outcome == "ok" and account in (source, target)
             ]
             finding = violated(why, audit_evidence(audit), *related[-MAX_EXAMPLES:])
-            gap = max(lowest[account] - balance, balance - highest[account])
+            discrepancy = max(lowest[account] - balance, balance - highest[account])
             effect = f"too little on {account}" if balance < lowest[account] else f"too much on {account}"
-            damage = Damage(gap, "unit of money", effect, is_lower_bound=lowest[account] != highest[account])
+            damage = Damage(discrepancy, "unit of money", effect, is_lower_bound=lowest[account] != highest[account])
             row = ComparedValue(account, bound, balance, opening[account])
             return finding.with_damage(damage).with_comparison("Final balances", row)
     return None

@@ -112,7 +112,7 @@ class Cycle(msgspec.Struct, kw_only=True):
 
 
 class Rank(IntEnum):
-    """The order in which reports show failed checks: damaged data, a broken rule of the protocol, missing progress."""
+    """The order in which reports show failed checks: damaged data, a violated rule of the protocol, missing progress."""
 
     DATA = 0
     PROTOCOL = 1
@@ -267,7 +267,7 @@ class CheckResult(msgspec.Struct, frozen=True):
 
     # What reports need to know about the impact.
     damage: tuple[Damage, ...] = ()
-    """What this finding has damaged. It is empty if only a rule of the protocol was broken, or progress is missing."""
+    """What this finding has damaged. It is empty if only a rule of the protocol was violated, or progress is missing."""
     incident: Incident | None = None
     """What `why` and the evidence are about, if that has an ID."""
     comparison: ComparedData | None = None

@@ -7,7 +7,7 @@ copy has the same id, such as "n1/0/17": node n1, incarnation 0 (it had not rest
 from collections import OrderedDict, defaultdict
 
 MAX_REMEMBERED_IDS = 10_000
-"""Limit on the gaps in one incarnation's event numbers, and on ids of any other form."""
+"""Limit on the holes in one incarnation's event numbers, and on ids of any other form."""
 
 MAX_NUMBER_DIGITS = 18
 """An id with a longer number counts as one of another form."""
@@ -17,7 +17,7 @@ class SeenEvents:
     """The ids of the events so far.
 
     Ids are `node/incarnation/number`. The numbers of one incarnation arrive almost in order, so it is enough to keep
-    the highest one and the gaps below it. After 0, 1, 2 and 5, these are 5 and the gaps 3 and 4.
+    the highest one and the holes below it. After 0, 1, 2 and 5, these are 5 and the holes 3 and 4.
     """
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class SeenEvents:
 
 
 class _SeenNumbers:
-    """The event numbers of one incarnation. If there are too many gaps, the oldest count as seen."""
+    """The event numbers of one incarnation. If there are too many holes, the oldest count as seen."""
 
     __slots__ = ("_missing", "_next_number")
 
@@ -57,9 +57,9 @@ class _SeenNumbers:
             self._missing.pop(number, None)
             return was_missing
 
-        # After a huge jump, list only the gaps that the limit would keep anyway.
-        first_gap = max(self._next_number, number - MAX_REMEMBERED_IDS)
-        for skipped in range(first_gap, number):
+        # After a huge jump, list only the holes that the limit would keep anyway.
+        first_hole = max(self._next_number, number - MAX_REMEMBERED_IDS)
+        for skipped in range(first_hole, number):
             self._missing[skipped] = None
         while len(self._missing) > MAX_REMEMBERED_IDS:
             self._missing.popitem(last=False)

@@ -1,7 +1,7 @@
 """What the reads of counters miss: enough increments to explain a sum that is too low or too high.
 
 Suppose that +2 and +3 were acknowledged before a read began, and +5 is concurrent with it. Then any sum from 5 to 10
-misses nothing. A read of 2 has a *gap* of 3, which the increment +3 explains.
+misses nothing. A read of 2 has a *discrepancy* of 3, which the increment +3 explains.
 
 The same shortfall in a final read means that increments are lost. An increment may be negative, so a sum that is too
 high can miss one too.
@@ -62,18 +62,18 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
         if increments is None:
             continue
         initial = recording.info.initial_value(read.key) or 0
-        gap = increments.gap(read.call, read.values[0] - initial)
-        if not gap:
+        discrepancy = increments.discrepancy(read.call, read.values[0] - initial)
+        if not discrepancy:
             continue
 
         # A sum does not say which increments it lacks. We guess in favour of the system: the newest have waited for the
         # shortest time, and the largest explain a loss with the fewest. So both metrics are lower bounds.
         newest_first = acknowledged_before(increments.acknowledged, read.call)[::-1]
-        read.missed = list(_take_until_filled(gap, newest_first))
+        read.missed = list(_take_until_filled(discrepancy, newest_first))
         if read.missed:
             read.oldest_hidden = increments.acknowledged[0]  # The sum may lack any increment, even the very first.
         if read.call.invoked.final:
-            lost.update(_take_until_filled(gap, sorted(newest_first, key=lambda write: -abs(write.value))))
+            lost.update(_take_until_filled(discrepancy, sorted(newest_first, key=lambda write: -abs(write.value))))
             is_exact = False
 
     return Visibility(writes, reads, lost, is_exact, is_guess=True)
@@ -88,7 +88,7 @@ class _Increments:
         self._acknowledged_totals = _RunningTotals(acknowledged)
         self._invoked_totals = _RunningTotals(invoked)
 
-    def gap(self, read: Call, total: int) -> int:
+    def discrepancy(self, read: Call, total: int) -> int:
         """Return what must be added to a read's total to reach the nearest sum that misses nothing."""
         # Increments acknowledged before the read must count. All that began before it ended may count.
         required_count = count_acknowledged_before(self.acknowledged, read)
@@ -109,13 +109,13 @@ class _RunningTotals:
         self.negative: list[int] = list(accumulate((min(0, write.value) for write in writes), initial=0))
 
 
-def _take_until_filled(gap: int, writes: Iterable[Write]) -> Iterator[Write]:
-    """Yield the first increments with the sign of `gap`, until they add up to it."""
-    remaining = abs(gap)
+def _take_until_filled(discrepancy: int, writes: Iterable[Write]) -> Iterator[Write]:
+    """Yield the first increments with the sign of `discrepancy`, until they add up to it."""
+    remaining = abs(discrepancy)
     for write in writes:
         if remaining <= 0:
             return
-        has_same_sign = write.value * gap > 0
+        has_same_sign = write.value * discrepancy > 0
         if has_same_sign:
             remaining -= abs(write.value)
             yield write

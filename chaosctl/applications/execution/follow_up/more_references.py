@@ -97,11 +97,11 @@ class MoreReferences:
             await self.new_leaders.add_runs(steps)
             advice = next_step(trial, reference)
 
-        if isinstance(advice, SampleAgain) and not self.health.is_broken:
+        if isinstance(advice, SampleAgain) and not self.health.is_unrecoverable:
             await self._observe_timers(advice.tables)
             advice = next_step(trial, reference)
 
-        if not has_comparable_data or self.health.is_broken:
+        if not has_comparable_data or self.health.is_unrecoverable:
             return None
         # This also follows a trial that looks right, because its fault may have harmed later requests.
         later_run = await self._later_runs.repeat_requests(trial, steps, advice)

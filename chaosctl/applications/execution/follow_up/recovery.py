@@ -30,7 +30,7 @@ class RecoveryCheck:
     replicas: SilentReplicas
     recovery: Recovery
     say: Callable[[str], None]
-    is_broken: bool = False
+    is_unrecoverable: bool = False
     """Whether even a restart did not repair the application."""
     _last_fault: _LastFault | None = None
     """The fault of the latest trial. `note_restart` clears it, because the new programs have not met that fault."""
@@ -81,7 +81,7 @@ class RecoveryCheck:
         outage, self._probe_run = await probes.wait_or_restart(self.recovery, is_hasty=is_hasty)
         if outage is None:
             return RecoveryResult()
-        self.is_broken = not outage.did_restart_help
+        self.is_unrecoverable = not outage.did_restart_help
         futile_waits.add(STUCK)
         return RecoveryResult(outage=outage, is_cut_short=is_hasty)
 
@@ -101,5 +101,5 @@ class RecoveryCheck:
         in_doubt = known or await branches.wait(futile_waits)
         if not await branches.clean_up(in_doubt):  # MariaDB keeps a branch for its connection until that is closed.
             await self.recovery.restart_programs()
-            self.is_broken |= not await branches.clean_up(in_doubt)
+            self.is_unrecoverable |= not await branches.clean_up(in_doubt)
         return in_doubt

@@ -19,7 +19,7 @@
     return made;
   }
   const path = (name, d) => element("path", { class: name, d });
-  const isFold = (row) => row.kind === "gap";
+  const isFold = (row) => row.kind === "fold";
   const isOrdinary = (row) => row.kind === "arrow" || row.kind === "event"; // No fault, change of leader or fold.
 
   // Drawing a row.
@@ -218,7 +218,7 @@
       this.show(log, [...logFold(rows.slice(0, start), "earlier"), ...shown, ...logFold(rows.slice(end), "later")], title);
     }
 
-    // Of an operation in a gap, the log has only the request and the answer.
+    // Of an operation in a fold, the log has only the request and the answer.
     async showOperation(operation, times) {
       this.again = () => this.showOperation(operation, times);
       const [log, rows] = await this.readLog();
@@ -233,7 +233,7 @@
       const shown = rows.filter((row) => own.includes(row) || isContext(row));
       const command = `${log.command}${start < 1e6 ? "" : ` --from ${Math.floor(start / 1e6)}ms`} --to ${Math.floor(end / 1e6) + 1}ms`;
       const isBeyond = !own.length || shown.some(isFold);
-      const beyond = isBeyond ? [{ kind: "gap", text: "Not all of it fits this page", command }] : [];
+      const beyond = isBeyond ? [{ kind: "fold", text: "Not all of it fits this page", command }] : [];
       this.show(log, [...shown.filter((row) => !isFold(row)), ...beyond], request ? `One operation: ${request.text}` : "One operation");
     }
 
@@ -365,7 +365,7 @@
     const count = folded.filter((row) => !isFold(row)).length;
     if (!count) return folded;
     const text = `${count.toLocaleString("en")} ${side} ${count === 1 ? "row" : "rows"}`;
-    return [{ kind: "gap", text: count < folded.length ? `${text} in this page` : text, folded, side }];
+    return [{ kind: "fold", text: count < folded.length ? `${text} in this page` : text, folded, side }];
   }
 
   // What the reader can do outside a figure.

@@ -19,8 +19,8 @@ from chaosctl.reports.sequence.excerpt.followed import (
 from chaosctl.reports.sequence.excerpt.logs import read_logs
 from chaosctl.reports.sequence.excerpt.scope import (
     MARGIN_NS,
+    has_few_calls,
     is_long_plan,
-    is_scripted,
     scope_of_failure,
     scope_of_first_fault,
     with_earlier_faults,
@@ -33,7 +33,7 @@ def excerpt_of_first_fault(recording: Recording) -> Excerpt:
     scope = scope_of_first_fault(recording)
     script: list[Call] = []
     early: list[Call] = []
-    if is_scripted(recording):
+    if has_few_calls(recording):
         scope = replace(scope, start_ns=0)
         script = calls_of_script(recording)
     else:
@@ -44,7 +44,7 @@ def excerpt_of_first_fault(recording: Recording) -> Excerpt:
     followed = FollowedCalls(recording)
     followed.add_calls(script)
     followed.add_threads(required_threads(logs, victim))
-    if not is_scripted(recording):
+    if not has_few_calls(recording):
         followed.add_calls(ExampleCalls(recording, scope, logs, victim, early).choose())
         followed.add_rival(logs)
 
@@ -57,12 +57,12 @@ def excerpt_of_check(recording: Recording, failed: CheckResult, others: Iterable
     """Return the excerpt that explains a failed check. `others` are the other checks that have failed."""
     scope = with_earlier_faults(recording, scope_of_failure(recording, failed))
     writes = calls_behind_reads(recording, scope)
-    broken_rules = _cited_ids(check for check in others if check.rank is Rank.PROTOCOL)
-    evidence = replace(scope.evidence, calls=writes | scope.evidence.calls, ids_of_broken_rules=broken_rules)
+    violated_rules = _cited_ids(check for check in others if check.rank is Rank.PROTOCOL)
+    evidence = replace(scope.evidence, calls=writes | scope.evidence.calls, ids_of_violated_rules=violated_rules)
     scope = replace(scope, evidence=evidence)
     script: list[Call] = []
-    # A service that only elects a leader has no operations, and so counts as scripted even if its plan is long.
-    if is_scripted(recording) and not is_long_plan(recording):
+    # A service that only elects a leader has no operations, and so has few calls even if its plan is long.
+    if has_few_calls(recording) and not is_long_plan(recording):
         scope = replace(scope, start_ns=0)
         script = calls_of_script(recording)
     logs = read_logs(recording, scope, script=script)
@@ -75,7 +75,7 @@ def excerpt_of_check(recording: Recording, failed: CheckResult, others: Iterable
     followed = FollowedCalls(recording)
     followed.add_calls([*evidence.calls.values(), *script])
     followed.add_threads({*named, *required_threads(logs, victim)})
-    if not is_scripted(recording):
+    if not has_few_calls(recording):
         followed.add_calls(ExampleCalls(recording, scope, logs, victim).choose())
     return Excerpt(scope, logs, followed.calls, followed.threads, trail=Trail(recording.info, scope, logs))
 

@@ -13,12 +13,12 @@ from functools import cached_property
 from chaosctl.analysis.history.calls import Call
 from chaosctl.reports.sequence.excerpt.examples import MAX_CANDIDATES
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
-from chaosctl.reports.sequence.excerpt.scope import MAX_SCRIPTED_CALLS, ExcerptScope
+from chaosctl.reports.sequence.excerpt.scope import FEW_CALLS, ExcerptScope
 from chaosctl.reports.sequence.excerpt.trail import Trail
 from chaosctl.reports.sequence.threads import Action, Emitted, TracedMessage, threads_of, with_causes
 
-MAX_THREADS_OF_RARE_NAME = 2 * MAX_SCRIPTED_CALLS
-"""A message or event that occurs in more threads is routine work. The operations of a scripted run stay well below."""
+MAX_THREADS_OF_RARE_NAME = 2 * FEW_CALLS
+"""A message or event that occurs in more threads is routine work. The operations of a small run stay well below."""
 
 
 @dataclass(frozen=True)

@@ -51,7 +51,7 @@ class FollowedCalls:
 
 
 def calls_of_script(recording: Recording) -> list[Call]:
-    """Return the calls of a scripted run, but only MAX_RIVALS of the calls that race with each other.
+    """Return the calls of a small run, but only MAX_RIVALS of the calls that race with each other.
 
     We prefer the calls that succeeded first, so that the diagram shows the winner and one call that it outran.
     """

@@ -27,8 +27,8 @@ MAX_CITED_PER_PIECE = 2
 MAX_INVOLVED = 3
 """How many of the operations that rule out an impossible answer are shown."""
 
-MAX_SCRIPTED_CALLS = 6
-"""A run with no more operations than this counts as *scripted*, and is shown from its start."""
+FEW_CALLS = 6
+"""A run with no more operations than this is shown from its start."""
 
 MARGIN_NS = 500 * NS_PER_MS
 """How long before an excerpt the logs are read, and how long after a fault the nodes' recovery counts as part of it."""
@@ -49,7 +49,7 @@ class ShownEvidence:
     is_overdue: bool = False
     awaited_nodes: tuple[str, ...] = ()
     """The nodes for which the check has waited."""
-    ids_of_broken_rules: frozenset[str | int] = frozenset()
+    ids_of_violated_rules: frozenset[str | int] = frozenset()
     """The events and messages that the other failed checks of the protocol cite."""
 
 
@@ -78,11 +78,11 @@ class ExcerptScope:
 
 
 def scope_of_first_fault(recording: Recording) -> ExcerptScope:
-    """Return the first fault and the recovery from it. A scripted run has room for several faults."""
+    """Return the first fault and the recovery from it. A small run has room for several faults."""
     phases = Phases.of(recording)
     # An instant command at time 0 is only part of the setup.
     faults = [fault for fault in phases.faults if fault.end_ns > 0] or list(phases.faults)
-    limit = MAX_FAULTS if is_scripted(recording) else 1
+    limit = MAX_FAULTS if has_few_calls(recording) else 1
     faults = faults[:limit]
     if not faults:
         return ExcerptScope(0, MARGIN_NS, faults, milestones=milestones_of(recording))
@@ -95,9 +95,9 @@ def scope_of_first_fault(recording: Recording) -> ExcerptScope:
     return ExcerptScope(faults[0].start_ns, end_ns, faults, milestones=milestones_of(recording))
 
 
-def is_scripted(recording: Recording) -> bool:
+def has_few_calls(recording: Recording) -> bool:
     """Return whether a run has so few operations that its excerpt begins at time 0."""
-    return len(workload_calls(recording)) <= MAX_SCRIPTED_CALLS
+    return len(workload_calls(recording)) <= FEW_CALLS
 
 
 # The scope of a failure.

@@ -81,12 +81,12 @@ class Trail:
         return distances
 
     @cached_property
-    def broken_rules(self) -> list[Action]:
+    def violated_rules(self) -> list[Action]:
         """The actions of this incident that break a rule of the protocol. Such an action is often the bug itself."""
         cited = []
         for action in dict.fromkeys([*self.work, *self.causes]):
             is_consequence = any(cause in self._logs.cited_actions for cause in action.causes)
-            if action.row.id in self._evidence.ids_of_broken_rules and not is_consequence:
+            if action.row.id in self._evidence.ids_of_violated_rules and not is_consequence:
                 cited.append(action)
         return cited
 
@@ -123,7 +123,7 @@ class Trail:
 
     def _other_starts(self) -> Iterator[tuple[Iterable[Action], int]]:
         """Yield the actions that may matter although they are no recorded cause, and the distance that they get."""
-        yield self.broken_rules, 0
+        yield self.violated_rules, 0
         yield self.not_awaited, 0
         yield [message for message in self._messages if message.sender not in self._info.nodes], 1
         yield [action for action in self._logs.fault_targets if action.thread in self._threads], 1

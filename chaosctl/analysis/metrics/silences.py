@@ -1,12 +1,12 @@
-"""Splits a run into *gaps*, the times between two successes, and finds the operations that each gap has missed.
+"""Splits a run into *silences*, the times between two successes, and finds the operations that each silence has missed.
 
-A valid rejection counts as a success. An operation is *missed* if it failed or had to wait. It belongs to the gap in
+A valid rejection counts as a success. An operation is *missed* if it failed or had to wait. It belongs to the silence in
 which a healthy system would have responded. So if responses usually take 2 ms, a write that is sent at 1 s and times
 out at 6 s is missed at 1.002 s.
 
     successes        |   |                 |   |
     missed                  x   x   x   x
-    gap number     0   1          2          3   4
+    silence number     0   1          2          3   4
 """
 
 from bisect import bisect_left, bisect_right
@@ -20,7 +20,7 @@ from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.metrics.demand import Demand
 
 
-class Gap(NamedTuple):
+class Silence(NamedTuple):
     """A time between two successes, in which operations were missed."""
 
     start_ns: int
@@ -28,11 +28,11 @@ class Gap(NamedTuple):
     missed: list[Call]
     """In the order in which they were due."""
     ending_answer: Call | None
-    """None for the last gap of a run."""
+    """None for the last silence of a run."""
 
 
-class Gaps:
-    """The gaps between the successes among `calls`, which must be sorted by their due time."""
+class Silences:
+    """The silences between the successes among `calls`, which must be sorted by their due time."""
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
         self._demand = demand
@@ -44,8 +44,8 @@ class Gaps:
         end_ns = min(demand.phases.end_ns, max(call.ended_ns for call in calls))
         self._spans = list(pairwise([start_ns, *self._answers_ns, end_ns]))
 
-        self.with_misses: dict[int, Gap] = {}
-        """The gaps in which something was missed, by their number."""
+        self.with_misses: dict[int, Silence] = {}
+        """The silences in which something was missed, by their number."""
         for call in calls:
             expected_ns = demand.usual_latencies.expected_answer_ns(call)
             number = bisect_right(self._answers_ns, expected_ns)
@@ -53,21 +53,21 @@ class Gaps:
                 continue
             if number not in self.with_misses:
                 next_success = successes[number] if number < len(successes) else None
-                self.with_misses[number] = Gap(*self._spans[number], missed=[], ending_answer=next_success)
+                self.with_misses[number] = Silence(*self._spans[number], missed=[], ending_answer=next_success)
             self.with_misses[number].missed.append(call)
 
     def spans_without_misses(self) -> list[Span]:
         return [span for number, span in enumerate(self._spans) if number not in self.with_misses]
 
     def span_around(self, time_ns: int) -> Span:
-        """Return the gap in which a time lies."""
+        """Return the silence in which a time lies."""
         return self._spans[bisect_right(self._answers_ns, time_ns)]
 
     def has_answer_within(self, span: Span) -> bool:
         start_ns, end_ns = span
         return bisect_right(self._answers_ns, start_ns) < bisect_left(self._answers_ns, end_ns)
 
-    def near(self, span: Span, reach: int) -> dict[int, Gap]:
+    def near(self, span: Span, reach: int) -> dict[int, Silence]:
         """Return the part of `with_misses` that lies in a span, or up to `reach` successes before or after it."""
         start_ns, end_ns = span
         first = bisect_right(self._answers_ns, start_ns) - reach
@@ -75,7 +75,7 @@ class Gaps:
         return {number: self.with_misses[number] for number in range(first, last + 1) if number in self.with_misses}
 
     def _is_missed(self, call: Call, expected_ns: int, number: int) -> bool:
-        """Return whether an operation failed or had to wait in the gap in which its response was expected."""
+        """Return whether an operation failed or had to wait in the silence in which its response was expected."""
         since_ns, until_ns = self._spans[number]
         if max(since_ns, expected_ns) >= until_ns:  # The run ended before the response was due.
             return False
