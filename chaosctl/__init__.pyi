@@ -9,11 +9,11 @@ from chaosctl.analysis.history.files.measurements import MeasuredValue as Measur
 from chaosctl.analysis.history.recording import Recording as Recording
 from chaosctl.analysis.history.records import Operation as Operation
 from chaosctl.analysis.metrics.metric import Observed as Observed
+from chaosctl.analysis.verdict.result import Anomaly as Anomaly
 from chaosctl.analysis.verdict.result import CheckResult as CheckResult
 from chaosctl.analysis.verdict.result import ComparedValue as ComparedValue
 from chaosctl.analysis.verdict.result import Damage as Damage
 from chaosctl.analysis.verdict.result import Evidence as Evidence
-from chaosctl.analysis.verdict.result import Harm as Harm
 from chaosctl.analysis.verdict.result import overdue as overdue
 from chaosctl.analysis.verdict.result import passed as passed
 from chaosctl.analysis.verdict.result import untested as untested
@@ -36,7 +36,7 @@ from chaosctl.node.event import Event as Event
 from chaosctl.node.messages import ErrorCode as ErrorCode
 from chaosctl.node.messages import Message as Message
 from chaosctl.node.messages import RpcError as RpcError
-from chaosctl.node.pattern import AlwaysAnswering as AlwaysAnswering
+from chaosctl.node.pattern import AlwaysResponding as AlwaysResponding
 from chaosctl.node.pattern import Duration as Duration
 from chaosctl.node.pattern import Interval as Interval
 from chaosctl.node.pattern import Options as Options
@@ -55,7 +55,7 @@ from chaosctl.runner.workloads.workload import Invocation as Invocation
 from chaosctl.runner.workloads.workload import Outcome as Outcome
 from chaosctl.runner.workloads.workload import Workload as Workload
 from chaosctl.services.servers.system import Indeterminate as Indeterminate
-from chaosctl.services.servers.system import Refused as Refused
+from chaosctl.services.servers.system import Rejected as Rejected
 from chaosctl.services.servers.system import ServerNode as ServerNode
 from chaosctl.services.servers.system import System as System
 from chaosctl.services.servers.system import SystemOptions as SystemOptions

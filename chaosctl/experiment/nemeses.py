@@ -6,7 +6,7 @@ limit is divided into *slots* of equal length. Each slot is either the *window* 
 system can recover. With two faults:
 
     | rest | window of A | rest | window of B | rest | window of A | rest | window of B |
-    |---------------- round 1 --------------|---------------- round 2 --------------|
+    |---------------- round 1 ----------------|---------------- round 2 ----------------|
 
 The last fault lasts until the workload ends, so that later traffic cannot accidentally repair what a node has missed.
 """

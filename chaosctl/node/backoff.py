@@ -55,7 +55,7 @@ class Backoff:
         await self._role.sleep(min(wait, remaining))
         return wait < remaining and self._role.now() < deadline  # A paused node wakes up late.
 
-    async def rpc(self, dest: str, body: Message, answer: type[MessageT]) -> MessageT:
+    async def rpc(self, dest: str, body: Message, reply_type: type[MessageT]) -> MessageT:
         """Send a request once, with the next wait as its timeout. Raises RpcError as `Role.rpc` does.
 
         If an error comes back before the timeout, the wait has not been used up. The next call then sleeps first,
@@ -65,7 +65,7 @@ class Backoff:
             await self._role.sleep(self._remaining)
         timer = TimerSetting(self._option, self.next_wait())
         try:
-            return await self._role.rpc(dest, body, timer, answer)
+            return await self._role.rpc(dest, body, timer, reply_type)
         except RpcError as error:
             has_waited = error.timer is timer  # An error from the other node may name a timer too, but not this one.
             self._remaining = 0.0 if has_waited else timer.seconds

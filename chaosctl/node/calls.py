@@ -83,17 +83,17 @@ class RoleCalls:
         if node.points.count(point.post):
             await node.points.act(point.post, request.src)
 
-    async def rpc(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> MessageT:
+    async def rpc(self, dest: str, body: Message, timer: TimerSetting, reply_type: type[MessageT]) -> MessageT:
         point = Point.of_message(self._role, "rpc", type(body))
         await self._node.points.reach(point.pre, dest)
-        message = await self._exchange(dest, body, timer, answer)
+        message = await self._exchange(dest, body, timer, reply_type)
         await self._node.points.reach(point.post, dest)
 
-        if isinstance(message, answer):
+        if isinstance(message, reply_type):
             return message
         if isinstance(message, Error):
             raise RpcError(message.code, message.text, message.leader, timer=message.timer)
-        text = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(answer)}"
+        text = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(reply_type)}"
         # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
         raise RpcError(ErrorCode.CRASH, text)
 
@@ -126,13 +126,13 @@ class RoleCalls:
         """Return the ID for a message of `send`. The model checker overrides this method, to leave most IDs out."""
         return self._node.encoder.next_id()
 
-    async def _exchange(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> Message:
+    async def _exchange(self, dest: str, body: Message, timer: TimerSetting, reply_type: type[MessageT]) -> Message:
         """Send a request and return whatever answers it. Raises RpcError when the timer expires."""
         node = self._node
         msg_id = node.encoder.next_id()
         with self.timeout(timer.seconds):
             node.transmit(node.encoder.encode_request(dest, body, msg_id))
-            return await node.rpcs.wait(msg_id, answer)
+            return await node.rpcs.wait(msg_id, reply_type)
         # We get here only if the timeout has cancelled the block.
         causes.follow_timer(next(node.timer_numbers))
         raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timer.seconds:g} s", timer=timer)

@@ -51,7 +51,7 @@ class CardLine(NamedTuple):
     """A sentence on the clients' card, which compares what they were told with the data of the nodes."""
 
     text: str
-    is_harm: bool = False
+    is_anomaly: bool = False
 
 
 class Challenge(NamedTuple):

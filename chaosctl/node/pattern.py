@@ -185,7 +185,7 @@ class Pattern:
     name: str
     summary: str
     roles: Mapping[str, type[Role]]
-    """Role name (kebab-case) to class. No two roles handle the same type of message. See `AlwaysAnswering`."""
+    """Role name (kebab-case) to class. No two roles handle the same type of message. See `AlwaysResponding`."""
     workloads: tuple[str, ...]
     """Names of the supported workloads. The first is the default."""
     checks: tuple[str, ...]
@@ -247,14 +247,14 @@ class Pattern:
 
     # What reports must know.
 
-    price: Mapping[str, str] = field(default_factory=dict)
+    cost_metrics: Mapping[str, str] = field(default_factory=dict)
     """The one or two metrics that show what this design costs, each with the words that follow its value.
 
     The first screen of a report always shows these metrics. For example, `{"in-doubt-time": "with rows locked"}` gives
     the line "in-doubt-time  2.1 s with rows locked".
     """
     vulnerable_step: VulnerableStep | None = None
-    """The step at which a fault exposes the cost in `price`. If a fault misses it, reports say how to target it."""
+    """The step at which a fault shows in `cost_metrics`. If a fault misses it, reports say how to target it."""
     work_fields: tuple[str, ...] = ("gid",)
     """The fields of messages and events that hold the ID of a transaction or a task.
 
@@ -396,7 +396,7 @@ class Pattern:
         return classes
 
 
-class AlwaysAnswering(dict[str, type[Role]]):
+class AlwaysResponding(dict[str, type[Role]]):
     """A dict of roles that are declared to respond to every request, which not every correct protocol does.
 
     The check `progress` then requires two more things. Every node must serve clients, even a follower. And a running

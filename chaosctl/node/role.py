@@ -123,14 +123,16 @@ class Role(Generic[OptionsT_co]):
         """Send `body` to the sender of `request`, with `in_reply_to` set."""
         return self._calls.reply(request, body)
 
-    async def rpc(self, dest: str, body: Message, timeout: float | TimerSetting, answer: type[MessageT]) -> MessageT:
-        """Send a request and return its reply, of type `answer`.
+    async def rpc(
+        self, dest: str, body: Message, timeout: float | TimerSetting, reply_type: type[MessageT]
+    ) -> MessageT:
+        """Send a request and return its reply, of type `reply_type`.
 
         Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds. If that error may
         reach a client, pass `self.timer(option)` as the timeout, so that reports can name the option.
         """
         timer = timeout if isinstance(timeout, TimerSetting) else TimerSetting("", timeout)
-        return await self._calls.rpc(dest, body, timer, answer)
+        return await self._calls.rpc(dest, body, timer, reply_type)
 
     def timer(self, option: str, times: float = 1) -> TimerSetting:
         """Return the duration of an option, multiplied by `times`, together with the option's name.
@@ -307,7 +309,7 @@ class Calls(Protocol):
     def random(self) -> Random: ...
     async def send(self, dest: str, body: Message) -> None: ...
     async def reply(self, request: Message, body: Message) -> None: ...
-    async def rpc(self, dest: str, body: Message, timer: TimerSetting, answer: type[MessageT]) -> MessageT: ...
+    async def rpc(self, dest: str, body: Message, timer: TimerSetting, reply_type: type[MessageT]) -> MessageT: ...
     async def sleep(self, seconds: float) -> None: ...
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]: ...
     def wait_queue(self) -> WaitQueue: ...

@@ -41,7 +41,7 @@ def confirmed_writes(played: Played) -> Iterator[CardLine]:
         if not is_last:
             yield CardLine(f"{told}, while another write was in flight.")
         elif played.final_tables and not _holders(played.final_tables, row, value):
-            yield CardLine(f"{told}, but no node has it. It is lost.", is_harm=True)
+            yield CardLine(f"{told}, but no node has it. It is lost.", is_anomaly=True)
         else:
             yield CardLine(f"{told}.")
 
@@ -57,10 +57,11 @@ def sum_of_accounts(played: Played) -> Iterator[CardLine]:
     held_in_the_end = opening + sum(signs[each.effect] * each.amount for each in damage)
     damage_text = ", ".join(each.text for each in damage)
     if damage and held == held_in_the_end:
-        yield CardLine(f"The accounts hold {held} of {opening}: {damage_text}.", is_harm=True)
+        yield CardLine(f"The accounts hold {held} of {opening}: {damage_text}.", is_anomaly=True)
     elif damage and held != opening:  # Transfers are in flight, or a part of the damage is yet to come.
         yield CardLine(
-            f"The accounts hold {held} of {opening}, and will end with {held_in_the_end}: {damage_text}.", is_harm=True
+            f"The accounts hold {held} of {opening}, and will end with {held_in_the_end}: {damage_text}.",
+            is_anomaly=True,
         )
     elif held < opening:
         yield CardLine(f"{held} in the accounts + {opening - held} in flight = {opening}.")
@@ -83,7 +84,9 @@ def _stale_read(played: Played) -> Iterator[CardLine]:
         return
     for write in reversed(writes):
         if written_ns[value] < write.invoked.time and write.ended_ns < read.invoked.time:
-            yield CardLine(f"The read at {read.node} is stale: it missed key {key} = {_value_of(write)}.", is_harm=True)
+            yield CardLine(
+                f"The read at {read.node} is stale: it missed key {key} = {_value_of(write)}.", is_anomaly=True
+            )
             return
 
 

@@ -58,7 +58,7 @@ function drawClientCard(list) {
   if (!answers.length) add(list, "p", { class: "answer" }, "No requests yet.");
   for (const [text, hasFailed] of answers) add(list, "p", { class: hasFailed ? "answer is-unavailable" : "answer", title: text }, text);
   if (failedRequests) add(list, "p", { class: "finding is-unavailable" }, failedRequests);
-  for (const [text, isHarm] of lines) add(list, "p", { class: isHarm ? "finding is-harm" : "finding", title: text }, text);
+  for (const [text, isAnomaly] of lines) add(list, "p", { class: isAnomaly ? "finding is-anomaly" : "finding", title: text }, text);
 }
 
 function drawTimeouts(list, timeouts) {

@@ -199,7 +199,7 @@ class Game:
 
         sent = set()
         for row in history:
-            is_repeatable = row.f in workload.idempotent or isinstance(row.value, dict)
+            is_repeatable = row.f in workload.read_only or isinstance(row.value, dict)
             if row.time <= now_ns and not is_repeatable:
                 sent.add(written(row.value))
         examples: dict[str, Any] = {}

@@ -262,7 +262,7 @@ function drawTimeline(list) {
   }
 }
 
-// The harm, and the end.
+// The anomaly, and the end.
 
 function hint() {
   if (setup.challenge) return "";

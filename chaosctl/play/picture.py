@@ -319,7 +319,7 @@ def exchange_words(call: Call, workload: Workload) -> str:
     """Return an operation with its answer, such as "read key 1 → ok: value 36"."""
     if call.completed is None:
         answer = "no response yet"
-    elif isinstance(call.result, dict) and call.invoked.f not in workload.idempotent:
+    elif isinstance(call.result, dict) and call.invoked.f not in workload.read_only:
         answer = "ok"  # The other fields of an update's answer are for the checks.
     elif call.outcome == "ok":
         answer = answer_words(call)
@@ -367,7 +367,7 @@ def _outcomes(recording: Recording) -> Iterator[EndedOperation]:
 
 
 def _rival_leaders(recording: Recording) -> str:
-    """Return a sentence if several nodes lead now. That need not be harm: a safe design lets only one of them act."""
+    """Return a sentence if several nodes lead now. That is safe if the design lets only one of them act."""
     end_ns = recording.info.end_ns
     if not any(overlap.end_ns == end_ns for overlap in overlaps_of(recording)):
         return ""

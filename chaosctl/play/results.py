@@ -22,7 +22,7 @@ from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
-from chaosctl.reports.details.harms import found_harms
+from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.wording.formatting import format_measured, span_text
 from chaosctl.runner.result import RunResult
@@ -58,30 +58,30 @@ class JudgedGame(NamedTuple):
         else:
             why = summary.consistency.value
         final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
-        damage = tuple(harm.damage for harm in found_harms(summary.run) if harm.check and harm.damage)
+        damage = tuple(anomaly.damage for anomaly in found_anomalies(summary.run) if anomaly.check and anomaly.damage)
         return Forecast(
             now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables, damage
         )
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
-        """Return this game's column of a comparison: the texts for its harm, its downtime and its price.
+        """Return this game's column of a comparison: the texts for its anomaly, its downtime and its cost.
 
-        The price is what the design costs: the metrics in `Pattern.price`, and the usual latency. Faults distort
+        The cost consists of the metrics in `Pattern.cost_metrics`, and the usual latency. Faults distort
         latency, so it is taken from the run `without_faults`.
         """
         pattern = self.run.plan.subject.pattern
         assert pattern, "only a pattern is simulated"
-        prices = []
-        for name, words in pattern.price.items():
+        costs = []
+        for name, words in pattern.cost_metrics.items():
             measured = self.run.metrics.find(name)
             if measured and measured.value:
                 amount = format_measured(measured, self.run.metrics[name].unit)
-                prices.append(f"{amount} {words}" if words else f"{name}: {amount}")
+                costs.append(f"{amount} {words}" if words else f"{name}: {amount}")
         if latency := without_faults.metrics.find("latency-p50"):
-            prices.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} fault-free latency")
+            costs.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} fault-free latency")
         forecast = self.forecast(self.end_ns)
-        harm = "none" if forecast.verdict == "pass" else forecast.why
-        return {"violation": harm, "downtime": forecast.downtime, "cost": printable("; ".join(prices))}
+        anomaly = "none" if forecast.verdict == "pass" else forecast.why
+        return {"violation": anomaly, "downtime": forecast.downtime, "cost": printable("; ".join(costs))}
 
     def _downtime(self, summary: Summary) -> str:
         if not self.run.recording.info.load.is_scripted:
@@ -134,10 +134,10 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
         with converting_errors():
             is_met = bool(pattern.challenge and pattern.challenge.is_met(played))
             if pattern.client_card:
-                lines += [CardLine(printable(text), is_harm) for text, is_harm in pattern.client_card(played)]
+                lines += [CardLine(printable(text), is_anomaly) for text, is_anomaly in pattern.client_card(played)]
     except ChaosctlError as bug:  # A bug in the pattern's challenge or card must not end the game.
         lines.append(CardLine(printable(f"cannot be shown: {bug}")))
-    lines.sort(key=lambda line: not line.is_harm)  # Harm comes first.
+    lines.sort(key=lambda line: not line.is_anomaly)  # Anomalies come first.
     room = MAX_CARD_LINES - 1 if failed_requests else MAX_CARD_LINES
     return ClientCard(answers, lines[:room], is_met, failed_requests)
 

@@ -45,7 +45,7 @@ def catalogue() -> "Catalogue":
         workloads=tuple(WORKLOADS),
         workload_options=lambda name: load_workload(name).Options,
         workload_operations=lambda name: load_workload(name).operations,
-        workload_reads=lambda name: load_workload(name).idempotent,
+        workload_reads=lambda name: load_workload(name).read_only,
         checks=(*CHECKS, *LEVELS),
         checks_by_pattern=CHECKS_BY_PATTERN,
         load_check=load_check,

@@ -25,11 +25,11 @@ class FollowerInference:
     def saw_outcome_before_faults(self, route: Route, outcome: Operation) -> None:
         """Learn from an outcome before the first fault which nodes serve its kind."""
         state = self._routes[route]
-        if not outcome.is_answer:
+        if not outcome.is_result:
             state.failed_before_faults = True
             return
         # Answers from n1, then n2, then n1 again show that both serve. After a change of leader, n1 would have stopped.
-        if state.answer_count and self._last_serving_node.get(route.kind) != route.node:
+        if state.result_count and self._last_serving_node.get(route.kind) != route.node:
             self._served_by_two_at_once.add(route.kind)
         self._last_serving_node[route.kind] = route.node
         state.served_before_faults = True

@@ -21,16 +21,16 @@ from collections.abc import Callable, Iterator
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import OutageSymptom, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import OutageSymptom, UnavailableOperation
 from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
 from chaosctl.runner.follower_inference import FollowerInference
 from chaosctl.runner.routes import MustServe, Route, RouteState, states_by_node
 from chaosctl.runner.workloads.workload import Invocation, Key, Workload
 
-MIN_ANSWERS = 2
+MIN_RESPONSES = 2
 """How many answers prove that a route has recovered. A single answer may be luck."""
 
-MAX_REFUSALS = 5
+MAX_REJECTIONS = 5
 """After this many refusals in a row, such as conflicts, an operation must show again that it can succeed."""
 
 MAX_ATTEMPTS_WITHOUT_OUTCOME = 10
@@ -45,8 +45,8 @@ class Successes(msgspec.Struct):
 
     has_succeeded: bool = False
     has_succeeded_since_fault: bool = False
-    refusals_since_success: int = 0
-    last_refusal: Operation | None = None
+    rejections_since_success: int = 0
+    last_rejection: Operation | None = None
 
 
 class Health:
@@ -89,7 +89,7 @@ class Health:
         for successes in self._successes.values():
             successes.has_succeeded_since_fault = False
         for state in self.routes.values():
-            state.answer_count = 0
+            state.result_count = 0
             state.attempts_without_outcome = 0
 
     def saw_data_loss(self) -> None:
@@ -108,7 +108,7 @@ class Health:
         kind = self._workload.kind_of(invocation)
         route = Route(node, kind)
         state = self.routes[route]
-        state.has_served |= outcome.is_answer
+        state.has_served |= outcome.is_result
         state.is_used_by_workload |= not outcome.final
         self._keys.saw_outcome(route, self._workload.keys_of(invocation), outcome)
         if self.last_fault_ns is None:
@@ -150,23 +150,23 @@ class Health:
 
     def serving_nodes(self) -> list[str]:
         """Return the nodes that have answered since the last fault."""
-        return sorted({route.node for route, state in self.routes.items() if state.answer_count})
+        return sorted({route.node for route, state in self.routes.items() if state.result_count})
 
     def must_succeed_again(self, route: Route) -> bool:
         """Return whether this route must still show a success, and not merely answers.
 
         We ask that only of an operation that has succeeded before. Its last success no longer counts after a fault, or
-        after `MAX_REFUSALS` refusals in a row.
+        after `MAX_REJECTIONS` refusals in a row.
         """
         successes = self._successes_of(route)
         if not successes.has_succeeded:
             return False
-        return not successes.has_succeeded_since_fault or successes.refusals_since_success >= MAX_REFUSALS
+        return not successes.has_succeeded_since_fault or successes.rejections_since_success >= MAX_REJECTIONS
 
-    def is_only_refused(self, route: Route) -> bool:
+    def is_only_rejected(self, route: Route) -> bool:
         """Return whether a route answers again, but only with a correct "no", and has yet to succeed."""
         state = self.routes[route]
-        return state.answer_count > 0 and state.unanswered is None and self.must_succeed_again(route)
+        return state.result_count > 0 and state.unanswered is None and self.must_succeed_again(route)
 
     def must_serve(self, route: Route) -> bool:
         """Return whether this route must work before the system counts as recovered.
@@ -183,25 +183,25 @@ class Health:
         was_ever_served = any(peer.has_served for peer in states_by_node(self.routes, route.kind).values())
         return (is_promised or was_ever_served) and not self._leader_instead_of(route)
 
-    def describe_failures(self, routes: list[Route]) -> list[UnservedOperation]:
+    def describe_failures(self, routes: list[Route]) -> list[UnavailableOperation]:
         """Describe the last failure or refusal on each of these routes. A route that has neither is left out."""
         failures = []
         for route in sorted(routes):
             outcome = self.routes[route].unanswered
             if outcome is None and self.must_succeed_again(route):
-                outcome = self._successes_of(route).last_refusal
+                outcome = self._successes_of(route).last_rejection
             if outcome is not None:
                 failures.append(self._describe(route, outcome))
         return failures
 
-    def describe_failing_key(self, route: Route, key: Key) -> UnservedOperation:
+    def describe_failing_key(self, route: Route, key: Key) -> UnavailableOperation:
         return replace(self._describe(route, self._keys.last_failures[route, key]), key=str(key))
 
-    def _describe(self, route: Route, outcome: Operation) -> UnservedOperation:
+    def _describe(self, route: Route, outcome: Operation) -> UnavailableOperation:
         error = ": ".join(str(part) for part in outcome.error or () if part)
         is_required = self.must_serve(route) and not self._could_be_healthy(self.routes[route], outcome)
         symptom: OutageSymptom = "refuses" if outcome.refused else "fails"
-        return UnservedOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
+        return UnavailableOperation(route.node, route.kind, error, outcome.final, is_required, symptom)
 
     def _successes_of(self, route: Route) -> Successes:
         if self._serving == MustServe.AS_BEFORE:
@@ -211,7 +211,7 @@ class Health:
     def _needs_probes(self, route: Route) -> bool:
         state = self.routes[route]
         can_be_probed = state.is_used_by_workload and state.attempts_without_outcome < MAX_ATTEMPTS_WITHOUT_OUTCOME
-        return can_be_probed and (state.answer_count < MIN_ANSWERS or self.must_succeed_again(route))
+        return can_be_probed and (state.result_count < MIN_RESPONSES or self.must_succeed_again(route))
 
     def _could_be_healthy(self, state: RouteState, outcome: Operation) -> bool:
         """Return whether a healthy node could fail like this: a lock is held, or the node was always a follower."""
@@ -225,13 +225,13 @@ class Health:
 
     def _count_answer(self, state: RouteState, outcome: Operation) -> None:
         state.attempts_without_outcome = 0
-        state.unanswered = None if outcome.is_answer else outcome
-        if outcome.is_answer:
-            state.answer_count += 1
+        state.unanswered = None if outcome.is_result else outcome
+        if outcome.is_result:
+            state.result_count += 1
         elif not self.is_probing:
             # Only the workload must get its answers in a row. On a network that always loses some messages, probes
             # could otherwise go on for ever although the system is healthy.
-            state.answer_count = 0
+            state.result_count = 0
 
     def _count_success_or_refusal(self, route: Route, outcome: Operation) -> None:
         """Count the refusals of a kind since its last success.
@@ -243,11 +243,11 @@ class Health:
         if outcome.type == "ok" and outcome.f not in self._exhaustible:
             successes.has_succeeded = True
             successes.has_succeeded_since_fault = True
-            successes.refusals_since_success = 0
+            successes.rejections_since_success = 0
         elif outcome.refused and successes.has_succeeded:
-            successes.last_refusal = outcome
+            successes.last_rejection = outcome
             if not self.is_probing:  # Concurrent probes cause conflicts, which must not undo a success.
-                successes.refusals_since_success += 1
+                successes.rejections_since_success += 1
 
     # The leader that serves in place of a follower.
 
@@ -265,9 +265,9 @@ class Health:
         # If a node fails a kind as a follower would, we probe even the nodes that have answered. Such a node may have
         # stepped down since its answer, and would otherwise look like a second leader.
         led_kinds = {route.kind for route in failing_routes if self._followers.may_be_follower(route)}
-        return [route for route in candidates if not self.routes[route].answer_count or route.kind in led_kinds]
+        return [route for route in candidates if not self.routes[route].result_count or route.kind in led_kinds]
 
-    def leader_to_ask(self, route: Route) -> str | None:
+    def leader_to_contact(self, route: Route) -> str | None:
         """Return the leader to ask in place of this route's node, or None."""
         if self._is_removed(route.node):
             return next((node for node in self.serving_nodes() if not self._is_removed(node)), None)
@@ -276,7 +276,7 @@ class Health:
     def is_leader_unknown(self, route: Route) -> bool:
         """Return whether a node fails an operation as a follower would, and no leader is known to ask instead."""
         is_follower = self._followers.may_have_followers(route.kind) and self._followers.may_be_follower(route)
-        return is_follower and not self.leader_to_ask(route)
+        return is_follower and not self.leader_to_contact(route)
 
     def _leader_instead_of(self, route: Route) -> str | None:
         """Return the leader that serves the operations which fail at this route's node, or None if there is none.
@@ -286,7 +286,7 @@ class Health:
         peers = states_by_node(self.routes, route.kind)
         if not self._followers.may_be_follower(route):
             return None
-        serving_nodes = [node for node, peer in peers.items() if peer.answer_count and peer.unanswered is None]
+        serving_nodes = [node for node, peer in peers.items() if peer.result_count and peer.unanswered is None]
         if len(serving_nodes) != 1:
             return None
         [leader] = serving_nodes
@@ -310,7 +310,7 @@ class _KeyOutcomes:
     def saw_outcome(self, route: Route, keys: list[Key], outcome: Operation) -> None:
         for key in keys:
             self.last_failures.pop((route, key), None)  # Also after a failure, so that the key moves to the end.
-            if outcome.is_answer:
+            if outcome.is_result:
                 self._answered_keys.add((route.kind, key))
                 self._failing_since_ns.pop((route, key), None)
             else:

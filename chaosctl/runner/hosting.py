@@ -41,7 +41,7 @@ MAX_EVENTS_PER_LINK = 3_000
 MAX_EVENTS_PER_REQUEST = 50
 """Simulated events per node that a request may cause; the patterns need up to 15."""
 
-MIN_ANSWER_TIME_S = 0.005
+MIN_RESPONSE_TIME_S = 0.005
 """The shortest time that we assume a request to take.
 
 It bounds the rate of a closed loop, in which a client sends its next request as soon as it has an answer.
@@ -172,7 +172,7 @@ def _max_events_per_s(plan: Plan) -> int:
     workload = plan.experiment.workload
     requests_per_s = workload.peak_rate or plan.experiment.rate
     if requests_per_s is None:
-        requests_per_s = workload.client_count(len(plan.subject.serving_nodes)) / MIN_ANSWER_TIME_S
+        requests_per_s = workload.client_count(len(plan.subject.serving_nodes)) / MIN_RESPONSE_TIME_S
     requests_per_s *= 1 + workload.retries
     node_count = len(plan.subject.nodes)
     events_per_node = node_count * MAX_EVENTS_PER_LINK + requests_per_s * MAX_EVENTS_PER_REQUEST

@@ -26,10 +26,10 @@ from chaosctl.analysis.history.event_types.runner import (
     NotRecovered,
     ProgramsRestarted,
     RecoveredLate,
-    UnservedOperation,
+    UnavailableOperation,
 )
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.health import MIN_ANSWERS, Health
+from chaosctl.runner.health import MIN_RESPONSES, Health
 from chaosctl.runner.prober import PARALLEL_PROBES, Prober, backoff
 from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
@@ -39,7 +39,7 @@ from chaosctl.runner.workloads.workload import Invocation, Workload
 from chaosctl.support.text import abbreviate
 from chaosctl.support.units import NS_PER_S
 
-Wait = Callable[[int], Awaitable[list[UnservedOperation]]]
+Wait = Callable[[int], Awaitable[list[UnavailableOperation]]]
 """Takes a timeout in ns, and returns the operations that still fail after it. It may be called again to wait longer."""
 
 
@@ -80,7 +80,7 @@ class Recovery:
     work_timeout_ns: int
     """The timeout for work in the background, which `expect.deadline` can raise."""
 
-    after_each_fault: list[Callable[[int, int], Awaitable[list[UnservedOperation]]]] = field(default_factory=list)
+    after_each_fault: list[Callable[[int, int], Awaitable[list[UnavailableOperation]]]] = field(default_factory=list)
     """Work that `after_fault` waits for once the system responds. Each is a `Wait` that first takes a start time."""
     programs: list[list[str]] = field(default_factory=list)
     """The nodes that chaosctl restarts if the system does not recover, one group after the other."""
@@ -112,7 +112,7 @@ class Recovery:
             self.journal.event(RecoveredLate, waited_ns=waited_ns)
         return not self.members.has_lost_node
 
-    async def find_outage(self, wait: Wait, timeout_ns: int) -> list[UnservedOperation]:
+    async def find_outage(self, wait: Wait, timeout_ns: int) -> list[UnavailableOperation]:
         """Call `wait`. If it times out, restart the programs, and return what had failed until then.
 
         Only the first outage is examined and recorded, because it decides the verdict.
@@ -186,7 +186,7 @@ class Recovery:
         self.clients.shed_filter = None
         return has_recovered
 
-    async def _wait_under_load(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def _wait_under_load(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Wait for responses, read the data back, then wait until everything works."""
         await self.clients.finish_earlier_operations()
         await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
@@ -210,7 +210,7 @@ class Recovery:
     def _silent_routes(self) -> list[Route]:
         """Return the routes with too few successes or valid rejections. Those of `Workload.held_back` must wait."""
         routes = (route for route in self.health.unproven_routes() if route.kind not in self.workload.held_back)
-        return [route for route in routes if self.health.routes[route].answer_count < MIN_ANSWERS]
+        return [route for route in routes if self.health.routes[route].result_count < MIN_RESPONSES]
 
     async def read_back(self, deadline_ns: int) -> None:
         """Send `Workload.read_back` to the nodes that serve: a few at a time, and all at once after the deadline."""
@@ -226,7 +226,7 @@ class Recovery:
 
     # After the workload has stopped. Each public method is a `Wait`.
 
-    async def wait_for_all(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def wait_for_all(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Wait until the system has fully recovered. The probes change its data."""
         return (
             await self._after_load.probe_routes(self.health.unproven_routes, timeout_ns)
@@ -234,26 +234,26 @@ class Recovery:
             or await self._wait_for_steady_nodes(timeout_ns)
         )
 
-    async def _wait_for_steady_nodes(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def _wait_for_steady_nodes(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Wait until the nodes that have exited with an error since the last fault stay up. Return the crash loops."""
         since_ns = self.health.last_fault_ns or 0
         await self.clock.wait_while(lambda: bool(self.members.unsteady_nodes(since_ns)), timeout_ns=timeout_ns)
         return [
-            UnservedOperation(node, "its work", exits[-1].why, is_required=True, symptom="exits")
+            UnavailableOperation(node, "its work", exits[-1].why, is_required=True, symptom="exits")
             for node, exits in self.members.unsteady_nodes(since_ns).items()
             if len(exits) >= MIN_LOOP_EXITS
         ]
 
-    async def wait_for_reads(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def wait_for_reads(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Wait until the failing reads succeed again. Send only reads, since a write could hide lost data."""
 
         def failing_reads() -> list[Route]:
-            reads = (route for route in self.health.unproven_routes() if route.kind in self.workload.idempotent)
+            reads = (route for route in self.health.unproven_routes() if route.kind in self.workload.read_only)
             return [route for route in reads if self.health.routes[route].unanswered]
 
         return await self._after_load.probe_routes(failing_reads, timeout_ns, may_write=False)
 
-    async def read_finally(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def read_finally(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Send the final reads, and retry those that fail.
 
         Each success resets the timeout, so a slow system with much data can finish. A node with a corrupted file gets
@@ -266,11 +266,11 @@ class Recovery:
             reads = [self._redirect_to_leader(read) for read in pending]
             extra_reads = self._reads_to_find_leader(reads)
             # The extra reads do not count as progress, or they could prolong the wait for ever.
-            completed_before = self.clients.tally.final_answers + len(extra_reads)
+            completed_before = self.clients.tally.final_results + len(extra_reads)
             self.clients.send_final_reads(reads + extra_reads)
             await self.clients.finish_all(next(pauses))
             pending = self._without_nodes(self.clients.final_reads.unanswered, self.members.may_stay_down)
-            if self.clients.tally.final_answers > completed_before:
+            if self.clients.tally.final_results > completed_before:
                 deadline_ns = self.clock.now_ns() + timeout_ns
                 pauses = backoff()
             elif self.clock.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
@@ -282,20 +282,20 @@ class Recovery:
     def _without_nodes(reads: list[Invocation], is_left_out: Callable[[str], bool]) -> list[Invocation]:
         return [read for read in reads if not (read.node and is_left_out(read.node))]
 
-    def _describe_unanswered(self, final_reads: list[Invocation]) -> list[UnservedOperation]:
+    def _describe_unanswered(self, final_reads: list[Invocation]) -> list[UnavailableOperation]:
         """Return how these reads fail. Skip operations on locks, which a healthy system may reject for ever."""
         routes = sorted({self._route_of(read) for read in final_reads if read.f not in self.workload.exclusive})
         if failures := self.health.describe_failures(routes):
             return failures
         # `Health` counts a valid rejection as available, so it knows of no failure. But the data is still unread.
-        return [UnservedOperation(route.node, route.kind, "refused", is_final=True) for route in routes]
+        return [UnavailableOperation(route.node, route.kind, "refused", is_final=True) for route in routes]
 
     def _route_of(self, invocation: Invocation) -> Route:
         return Route(invocation.node or "", self.workload.kind_of(invocation))
 
     def _redirect_to_leader(self, read: Invocation) -> Invocation:
         """Return the read addressed to the leader, if its own node is a follower that rejects it."""
-        leader = self.health.leader_to_ask(self._route_of(read))
+        leader = self.health.leader_to_contact(self._route_of(read))
         return replace(read, node=leader or read.node)
 
     def _reads_to_find_leader(self, reads: list[Invocation]) -> list[Invocation]:

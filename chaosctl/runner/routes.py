@@ -26,7 +26,7 @@ class Route(NamedTuple):
 class RouteState(msgspec.Struct):
     """What clients have seen of a route."""
 
-    answer_count: int = 0
+    result_count: int = 0
     """How many answers the route has given. A fault resets the count, and so does a failure outside of probing."""
     unanswered: Operation | None = None
     """The last operation, if it got no answer."""

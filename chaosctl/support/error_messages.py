@@ -25,7 +25,7 @@ from zlib import crc32
 
 from chaosctl.support.errors import (
     BUG_PREFIX,
-    REFUSAL_PREFIX,
+    FATAL_PREFIX,
     USER_ERROR_PREFIX,
     BadInput,
     ChaosctlError,
@@ -104,7 +104,7 @@ def node_exit_line(error: BaseException) -> str:
     """Return the last line that a pattern's node writes to stderr when an exception ends it."""
     for exception in _flatten(error):
         if _errno_of(exception) in {*_EXHAUSTION_MESSAGES, *_FILE_ADVICE}:
-            return f"{REFUSAL_PREFIX}{_describe_machine_problem(exception)}"
+            return f"{FATAL_PREFIX}{_describe_machine_problem(exception)}"
     return blame(error)
 
 

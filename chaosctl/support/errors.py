@@ -200,7 +200,7 @@ BUG_PREFIX = "This is a bug in chaosctl: "
 USER_ERROR_PREFIX = "Error in your code: "
 """The exception propagated through user code."""
 
-REFUSAL_PREFIX = "chaosctl cannot continue: "
+FATAL_PREFIX = "chaosctl cannot continue: "
 """The cause is the machine, such as a full disk. The run ends without a verdict."""
 
 NODE_EXIT_PREFIX = "chaosctl node: "

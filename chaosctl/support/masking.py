@@ -18,7 +18,7 @@ from html import escape
 from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus
 
-from chaosctl.support.errors import REFUSAL_PREFIX
+from chaosctl.support.errors import FATAL_PREFIX
 
 REFERENCE = re.compile(r"(?P<escaped>\$)?\$\{(?P<name>[A-Za-z_]\w*)\}")
 """`${NAME}`. `$${NAME}` stands for that text itself."""
@@ -32,10 +32,10 @@ MIN_SECRET_BYTES = 4
 MIN_PREFIX_BYTES = 12
 """A program may truncate a text in the middle of a secret. We mask what is left if it has at least this length."""
 
-NEVER_MASKED = f"{REFUSAL_PREFIX} append".encode()
+NEVER_MASKED = f"{FATAL_PREFIX} append".encode()
 """A secret that is a substring of this text is not masked.
 
-chaosctl reads masked output itself: it looks for `REFUSAL_PREFIX` in logs, and for the operation "append" in
+chaosctl reads masked output itself: it looks for `FATAL_PREFIX` in logs, and for the operation "append" in
 transactions. If a test password were "chaosctl", masking it would change that prefix, and we would not find it.
 """
 

@@ -7,7 +7,7 @@ from redis import Redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from chaosctl import ErrorCode, Refused, System, SystemOptions
+from chaosctl import ErrorCode, Rejected, System, SystemOptions
 
 CAS = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('set', KEYS[1], ARGV[2]) end"
 
@@ -66,4 +66,4 @@ class ReplicatedRedis(System):
 
     def cas(self, client, key, old, new):
         if not client.primary.eval(CAS, 1, key, old, new):
-            raise Refused("another value", ErrorCode.PRECONDITION_FAILED)
+            raise Rejected("another value", ErrorCode.PRECONDITION_FAILED)

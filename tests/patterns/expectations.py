@@ -38,7 +38,7 @@ class Expectations:
 
     node_loss: NodeLoss | None = None
     """None if no member describes the pattern. Its downtime is then not compared."""
-    price: str = ""
+    cost: str = ""
     """Words that show what the design costs."""
     verdicts: dict[str, str] = field(default_factory=dict)
     """By condition, where it is not "pass": "fail" by design, or "unknown" if the fault cannot affect the pattern."""
@@ -110,7 +110,7 @@ EXPECTATIONS = {
         latencies_ms={"read": {CLIENT}, "write": {CLIENT + SYNC}},
         node_loss=NodeLoss.NO_OUTAGE,
         rare_events=("stored", "handed_back"),
-        price="convergence-time",
+        cost="convergence-time",
         loses_writes_under=("partition",),
     ),
     "multi-paxos": Expectations(
@@ -153,14 +153,14 @@ EXPECTATIONS = {
         latencies_ms={"suspects": {CLIENT}},
         node_loss=NodeLoss.NO_OUTAGE,
         rare_events=("suspected", "trusted"),
-        price="mistake-rate",
+        cost="mistake-rate",
     ),
     "leader-workers": Expectations(
         # A worker needs one more sync if its deletion of an earlier result is not on disk yet.
         latencies_ms={"task": with_leader(TASK_AT_LEADER) | with_leader(TASK_AT_LEADER + SYNC)},
         node_loss=NodeLoss.FAILOVER,
         rare_events=("promoted",),
-        price="tasks-repeated",
+        cost="tasks-repeated",
     ),
     "split-brain": Expectations(
         latencies_ms={"balance": CONFIRMED, "deposit": REPLICATED, "withdraw": REPLICATED},
@@ -177,19 +177,19 @@ EXPECTATIONS = {
         latencies_ms={"transfer": WORK_THEN_VOTES, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("asked", "voted_no", "committed", "aborted"),
-        price="rows locked in doubt",
+        cost="rows locked in doubt",
     ),
     "tcc": Expectations(
         latencies_ms={"transfer": STEP_BY_STEP, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("committed", "aborted", "empty_rollback"),
-        price="money reserved",
+        cost="money reserved",
     ),
     "saga": Expectations(
         latencies_ms={"transfer": STEP_BY_STEP, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("committed", "empty_rollback"),
-        price="partially committed",
+        cost="partially committed",
     ),
     "message-transaction": Expectations(
         # Like outbox, it answers when the payer's node has committed.
@@ -198,13 +198,13 @@ EXPECTATIONS = {
         # Without its broker, it serves the audits, and the half of the transfers that is local.
         node_loss=NodeLoss.HALF_SERVED,
         rare_events=("committed", "aborted", "checked", "message_done"),
-        price="partially committed",
+        cost="partially committed",
     ),
     "outbox": Expectations(
         latencies_ms={"transfer": LOCAL_WRITE, "audit": {CLIENT}},
         node_loss=NodeLoss.LATE_DELIVERY,
         rare_events=("committed", "message_done", "parked", "reconciled"),
-        price="partially committed",
+        cost="partially committed",
     ),
 }
 

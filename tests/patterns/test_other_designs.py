@@ -9,7 +9,7 @@ import chaosctl
 PATTERN = """
 from dataclasses import replace
 
-from chaosctl import AlwaysAnswering, ErrorCode, RpcError
+from chaosctl import AlwaysResponding, ErrorCode, RpcError
 from chaosctl.patterns.consensus import raft
 
 
@@ -53,7 +53,7 @@ def run(condition, reaction, roles="dict", members=None):
 
 
 @pytest.mark.parametrize(("condition", "reaction"), [("follows", REFUSE), ("follows and not is_late", IGNORE)])
-@pytest.mark.parametrize(("roles", "verdict"), [("dict", "pass"), ("AlwaysAnswering", "fail")])
+@pytest.mark.parametrize(("roles", "verdict"), [("dict", "pass"), ("AlwaysResponding", "fail")])
 def test_a_node_may_refuse_or_wait_unless_its_pattern_promises_more(condition, reaction, roles, verdict):
     result = run(condition, reaction, roles)
     assert result.verdict == result.checks["progress"].result == verdict, result.why

@@ -24,8 +24,8 @@ def play(engine, steps):
             engine.move(PlayerCommand(step.action, nodes, step.name, step.value))
 
 
-def shows_harm_to_data(engine):
-    return any(line.is_harm for line in card_of(engine).lines)
+def shows_anomaly_to_data(engine):
+    return any(line.is_anomaly for line in card_of(engine).lines)
 
 
 def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
@@ -49,13 +49,13 @@ def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
         assert wait_for_verdict(engine) == hint.verdict, engine.forecast.why
         as_played = card_of(engine)
         assert as_played.is_met
-        assert shows_harm_to_data(engine) == (hint.verdict == "fail")
+        assert shows_anomaly_to_data(engine) == (hint.verdict == "fail")
 
         assert engine.remedies == list(hint.remedies)
         for remedy, verdict in hint.remedies.items():
             try_remedy(engine, remedy)
             assert engine.view().forecast.verdict == verdict, engine.view().forecast.why
-            assert shows_harm_to_data(engine) == (verdict == "fail")
+            assert shows_anomaly_to_data(engine) == (verdict == "fail")
             engine.control(PlaybackControl("cure"))
             assert card_of(engine) == as_played
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from chaosctl.analysis.checks import CLASSES, load_check
-from chaosctl.analysis.checks.check import harm_of
+from chaosctl.analysis.checks.check import anomaly_of
 from chaosctl.analysis.history.files import folder
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
@@ -56,18 +56,18 @@ def store(tmp_path):
         folder.write_json(path / "run.json", content)
         folder.write_json(path / "metrics.json", measure_all(recording).as_json())
         if verdict is not None:
-            folder.write_json(path / "verdict.json", _with_declared_harms(verdict))
+            folder.write_json(path / "verdict.json", _with_declared_anomalies(verdict))
         return read_run(path)
 
     return store_run
 
 
-def _with_declared_harms(verdict):
-    """Return a verdict that was written by hand with the harm of each built-in check, as `judge` stores it."""
+def _with_declared_anomalies(verdict):
+    """Return a verdict that was written by hand with the anomaly of each built-in check, as `judge` stores it."""
     verdict = msgspec.to_builtins(verdict)
     for name, check in verdict.get("checks", {}).items():
         if name in CLASSES:
-            check.setdefault("harm", harm_of(load_check(name)))
+            check.setdefault("anomaly", anomaly_of(load_check(name)))
     return verdict
 
 

@@ -1,4 +1,4 @@
-"""A file that names only a pattern and a fault gets a true first screen, which shows the price of the design.
+"""A file that names only a pattern and a fault gets a true first screen, which shows the cost of the design.
 
 The expected numbers follow from the fault's length, the pattern's default timeouts, and 1 ms for each message.
 """
@@ -53,7 +53,7 @@ def test_census(pattern, condition):
     verdict = expected.verdicts.get(condition, "pass")
     text = screen(pattern, *faults, exit_code=EXIT_CODES[verdict])
 
-    assert expected.price in text
+    assert expected.cost in text
     reports_lost_writes = bool(re.search(r"acknowledged \w+ lost", text))
     assert reports_lost_writes == (condition in expected.loses_writes_under)
     if number(text, "availability") == 0:

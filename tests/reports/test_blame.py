@@ -11,8 +11,8 @@ import pytest
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.values import toml_text
+from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, plan_of, text_of
 
@@ -34,7 +34,11 @@ def run_with(tmp_path):
 
 def damage_of(run):
     """Return the kinds of damage without their amounts, or the first failed check if no data is damaged."""
-    kinds = {(harm.damage.unit, harm.damage.effect) for harm in found_harms(run) if harm.check and harm.damage}
+    kinds = {
+        (anomaly.damage.unit, anomaly.damage.effect)
+        for anomaly in found_anomalies(run)
+        if anomaly.check and anomaly.damage
+    }
     return kinds or set(list(failed_checks(run))[:1])
 
 

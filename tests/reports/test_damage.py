@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports.details.harms import data_comparison, found_harms
+from chaosctl.reports.details.anomalies import data_comparison, found_anomalies
 from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, text_of
 from tests.reports.recount import Recount
@@ -46,18 +46,18 @@ def stored(run):
 def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
     run = stored(simulate(experiment))
     recount = Recount(run.recording)
-    harms = found_harms(run)
+    anomalies = found_anomalies(run)
     if experiment in WITHOUT_DAMAGE:
-        assert [harm.text for harm in harms] == ["a protocol invariant was violated, but the data is intact"]
+        assert [anomaly.text for anomaly in anomalies] == ["a protocol invariant was violated, but the data is intact"]
         return
 
-    assert any(harm.check for harm in harms)
-    for harm in harms:
-        amounts = recount.amounts(harm.damage)
-        if harm.damage.is_lower_bound:
-            assert 0 < harm.damage.amount <= max(amounts), harm.text
+    assert any(anomaly.check for anomaly in anomalies)
+    for anomaly in anomalies:
+        amounts = recount.amounts(anomaly.damage)
+        if anomaly.damage.is_lower_bound:
+            assert 0 < anomaly.damage.amount <= max(amounts), anomaly.text
         else:
-            assert harm.damage.amount in amounts, harm.text
+            assert anomaly.damage.amount in amounts, anomaly.text
 
     if "conservation" in run.verdict.violated:
         *accounts, total = data_comparison(run).rows
@@ -70,7 +70,10 @@ def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
 @pytest.mark.thorough
 def test_money_that_a_duplicate_created_can_be_spent_without_an_overdraft(simulate):
     run = stored(simulate(DUPLICATES))
-    assert [harm.text for harm in found_harms(run)] == ["57 units of money created", "2 of 3 transfers applied twice"]
+    assert [anomaly.text for anomaly in found_anomalies(run)] == [
+        "57 units of money created",
+        "2 of 3 transfers applied twice",
+    ]
     assert {row.name: row.difference for row in data_comparison(run).rows if row.is_wrong} == {
         "a1 on n2": 50,
         "a3 on n2": 7,

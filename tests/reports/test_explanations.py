@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from chaosctl.reports.details.unserved import costly_default, reasons_by_phase
+from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
 from chaosctl.reports.summary.summary import summary_of
 
 pytestmark = pytest.mark.thorough

@@ -1,6 +1,6 @@
 """The hint to declare an HTTP status as `refused` names only requests that have a table in the file."""
 
-from chaosctl.reports.details.refusals import undeclared_status_hints
+from chaosctl.reports.details.rejections import undeclared_status_hints
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 

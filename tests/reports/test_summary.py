@@ -11,8 +11,8 @@ from rich.console import Console
 
 from chaosctl.analysis.history.files.findings import ThresholdResult, Verdict
 from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.failed_requests import failed_requests_tables
 from chaosctl.reports.details.tables import metric_table
-from chaosctl.reports.details.unserved import unserved_tables
 from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal import full
@@ -105,7 +105,7 @@ def test_each_side_has_a_timeline_row(store):
 
 
 def test_unsent_operations_are_shown(store):
-    [table] = unserved_tables(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
+    [table] = failed_requests_tables(store(RunBuilder().call(at_ms=10, took_ms=5).call(500, 0, "fail:not-sent"), PASS))
     assert table.rows[0][2].startswith("was not sent")
 
 

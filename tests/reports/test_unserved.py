@@ -6,11 +6,11 @@ from string import ascii_lowercase
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.metrics.unserved import MAX_DISTINCT_ERRORS, unserved_reasons
+from chaosctl.analysis.metrics.failed_requests import MAX_DISTINCT_ERRORS, failure_reasons
 from chaosctl.node.messages import TimerSetting
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.ci import document, markdown
-from chaosctl.reports.details.unserved import costly_default, unserved_tables
+from chaosctl.reports.details.failed_requests import costly_default, failed_requests_tables
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.workloads.operation_log import outcome_of
@@ -61,7 +61,7 @@ def failing(builder: RunBuilder, *texts: str, took_ms: float = 1, **fields) -> R
 
 
 def main_reason(run) -> str:
-    return unserved_tables(run)[0].rows[0][2]
+    return failed_requests_tables(run)[0].rows[0][2]
 
 
 def printed(render, run) -> str:
@@ -76,7 +76,7 @@ def printed(render, run) -> str:
 def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):
     finished = simulate(TROUBLED, overrides=[f"system.pattern={pattern}"]).finished
     for phase in ("all", "faults"):
-        reasons = unserved_reasons(finished.recording, phase)
+        reasons = failure_reasons(finished.recording, phase)
         assert sum(reason.share for reason in reasons) == pytest.approx(
             1 - finished.metrics.find("availability", phase=phase).value
         )
@@ -91,7 +91,7 @@ def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, p
     fault = 'faults=[{ kind = "pause", target = "leader", at = "1s", duration = "2s" }]'
     overrides = [f"system.pattern={pattern}", fault, "workload.kind=leadership", "duration=3s"]
     recording = simulate(TROUBLED, overrides=overrides).finished.recording
-    assert "request_timeout" in {reason.option for reason in unserved_reasons(recording, "all")}
+    assert "request_timeout" in {reason.option for reason in failure_reasons(recording, "all")}
 
 
 @pytest.mark.thorough
@@ -135,7 +135,7 @@ def test_each_ending_has_its_reason(store):
     builder.call(200, 1000, "fail:connection-refused").call(300, 1000, "info:net-timeout").call(400, 1500)
     builder.call(500, 5, "info:connection-broken").call(600, 5, "info:crash").call(700, 5, "fail:abort", refused=True)
     builder.call(9000, 5, "info:crash")  # Availability leaves out the grace period.
-    [table] = unserved_tables(store(builder))
+    [table] = failed_requests_tables(store(builder))
     assert table.title == "Failed or late: 6, or 75.0 % of all operations"
     assert table.rows == [
         ("2", "25.0 %", "could not connect to a node"),
@@ -150,19 +150,19 @@ def test_without_a_rate_one_hang_outweighs_quick_refusals(store):
     builder = failing(RunBuilder(is_closed_loop=True), *["no"] * 10, took_ms=25).fault(1000, 1200)
     run = store(builder.call(500, 1000, "info:net-timeout"))
     assert main_reason(run).startswith("got no response within")
-    shares = [reason.share for reason in unserved_reasons(run.recording, "all")]
+    shares = [reason.share for reason in failure_reasons(run.recording, "all")]
     assert sum(shares) == pytest.approx(1 - run.metrics.find("availability").value)
 
 
 def test_errors_are_grouped_by_wording_and_status():
     builder = failing(RunBuilder(), "GET /1: status 503", "GET /22: status 503", "GET /1: status 500")
-    assert [reason.operations for reason in unserved_reasons(builder.recording, "all")] == [2, 1]
+    assert [reason.operations for reason in failure_reasons(builder.recording, "all")] == [2, 1]
 
 
 def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
     texts = [f"\x1b[2J<script>{letter}" + "x" * 10_000 for letter in ascii_lowercase] * 2
     run = store(failing(RunBuilder(pattern=""), *texts, timer=TimerSetting("forged", 1)))
-    reasons = unserved_reasons(run.recording, "all")
+    reasons = failure_reasons(run.recording, "all")
     assert [reason.operations for reason in reasons] == [52 - 2 * MAX_DISTINCT_ERRORS] + [2] * MAX_DISTINCT_ERRORS
     assert len(main_reason(run)) < 500
     assert "\x1b" not in printed(full.render, run)
@@ -177,7 +177,7 @@ def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
         builder.call(at_ms, 1)
     run = store(builder)
     assert not costly_default(run)
-    assert unserved_tables(run)
+    assert failed_requests_tables(run)
 
 
 @pytest.mark.parametrize("timer", [5, None, "retry", {"option": [], "seconds": "long"}])

@@ -12,6 +12,6 @@ def test_an_interrupted_control_run_interrupts_the_experiment(monkeypatch, tmp_p
     failed = RunResult(tmp_path, plan, Mock(), Mock(), Mock(checks={}, exit_code=1))
     monkeypatch.setattr(control_run, "make_plan", Mock())
     monkeypatch.setattr(control_run, "run_on_processes", Mock(side_effect=[failed, Mock(interrupted=True)]))
-    monkeypatch.setattr(control_run, "refused_for_good", Mock(side_effect=[{("n1", "buy"): 1}, {}]))
+    monkeypatch.setattr(control_run, "permanently_rejected", Mock(side_effect=[{("n1", "buy"): 1}, {}]))
 
     assert control_run.run_with_control(plan, tmp_path, None, Mock()).exit_code == ExitCode.INTERRUPTED

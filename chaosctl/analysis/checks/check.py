@@ -23,7 +23,7 @@ import msgspec
 from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, Harm, untested
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, untested
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
@@ -72,7 +72,7 @@ class Check(Protocol):
 
     Besides `needs` and `judge`, a check may have these attributes:
 
-    - `harm` is the anomaly that a pass rules out (see `Harm`). A failure states its impact with `with_damage`.
+    - `anomaly` is the anomaly that a pass rules out (see `Anomaly`). A failure states its impact with `with_damage`.
     - `rank` decides how early reports show a failure of the check (see `Rank`).
     - `timing` says what the check must know about time (see `Timing`).
     - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final
@@ -94,15 +94,17 @@ def timing_of(check: Check) -> Timing:
     return timing
 
 
-def harm_of(check: Check) -> Harm | None:
-    """Return the `harm` of a check, if it declares one. Raises BadInput for any other type."""
-    harm = getattr(check, "harm", None)
-    if harm is not None and not isinstance(harm, Harm):
-        raise BadInput(f'{type(check).__name__}: `harm` must be a chaosctl.Harm, such as Harm("seat sold twice").')
+def anomaly_of(check: Check) -> Anomaly | None:
+    """Return the `anomaly` of a check, if it declares one. Raises BadInput for any other type."""
+    anomaly = getattr(check, "anomaly", None)
+    if anomaly is not None and not isinstance(anomaly, Anomaly):
+        raise BadInput(
+            f'{type(check).__name__}: `anomaly` must be a chaosctl.Anomaly, such as Anomaly("seat sold twice").'
+        )
     try:  # A wrong field would make verdict.json unreadable.
-        return msgspec.convert(msgspec.structs.asdict(harm), Harm) if harm else None
+        return msgspec.convert(msgspec.structs.asdict(anomaly), Anomaly) if anomaly else None
     except msgspec.ValidationError as error:
-        raise BadInput(f"{type(check).__name__}: `harm` has a wrong field: {error}.") from error
+        raise BadInput(f"{type(check).__name__}: `anomaly` has a wrong field: {error}.") from error
 
 
 def require_valid_damage(name: str, result: CheckResult) -> None:

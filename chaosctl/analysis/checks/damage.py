@@ -2,16 +2,18 @@
 
 from collections.abc import Iterable
 
-from chaosctl.analysis.history.files.findings import CheckResult, CountedHarm, Damage
+from chaosctl.analysis.history.files.findings import CheckResult, CountedAnomaly, Damage
 
-MISSING_WRITES: tuple[CountedHarm, ...] = ("lost-writes", "unreplicated-writes")
+MISSING_WRITES: tuple[CountedAnomaly, ...] = ("lost-writes", "unreplicated-writes")
 """The counts of the acknowledged writes that a final read lacks."""
 
-MISSED_WRITES: tuple[CountedHarm, ...] = (*MISSING_WRITES, "stale-reads")
+MISSED_WRITES: tuple[CountedAnomaly, ...] = (*MISSING_WRITES, "stale-reads")
 """The counts that show that any read lacks an acknowledged write."""
 
 
-def at_least_one(finding: CheckResult, unit: str, effect: str, counted_as: tuple[CountedHarm, ...] = ()) -> CheckResult:
+def at_least_one(
+    finding: CheckResult, unit: str, effect: str, counted_as: tuple[CountedAnomaly, ...] = ()
+) -> CheckResult:
     """Return a finding with the damage of its one example, for a check that has not looked for further ones.
 
     The damage has the time of the latest evidence.

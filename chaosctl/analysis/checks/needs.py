@@ -11,7 +11,7 @@ from typing import Protocol
 from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.named_leaders import named_leaders
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_answers_clause
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_responses_clause
 from chaosctl.analysis.verdict.result import CheckResult, untested
 
 
@@ -44,7 +44,7 @@ class Succeeded:
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if any(row.type == "ok" and row.f in self.operations for row in recording.operations):
             return None
-        why = f"No {' or '.join(self.operations)} succeeded{unmatched_answers_clause(recording)}."
+        why = f"No {' or '.join(self.operations)} succeeded{unmatched_responses_clause(recording)}."
         return too_few_operations(recording, why)
 
 

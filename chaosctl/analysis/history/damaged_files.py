@@ -26,4 +26,4 @@ def failed_final_reads(recording: Recording, node: str) -> list[Call]:
     """Return the last attempt of each final read that this node never answered."""
     finals = (call for call in calls_of(recording) if call.invoked.final and call.invoked.node == node)
     last_attempts = {(call.invoked.f, repr(call.invoked.value)): call for call in finals}
-    return [call for call in last_attempts.values() if not call.is_answered]
+    return [call for call in last_attempts.values() if not call.has_result]

@@ -31,8 +31,8 @@ FAULT_ONSET_NS = 500 * NS_PER_MS
 class ClusterState:
     """The `peers` among all `nodes`, while some faults are `active`, others have `ended`, and some nodes are `down`.
 
-    Who is *away* follows from certain harm alone: `_stopped` nodes and `_cuts`. Who is *healthy* follows from all
-    possible harm: the larger sets of `_touched` nodes and `_disturbed_links`. So a doubt always excuses the service.
+    Who is *away* follows from certain impact alone: `_stopped` nodes and `_cuts`. Who is *healthy* follows from all
+    possible impact: the larger sets of `_touched` nodes and `_disturbed_links`. So a doubt always excuses the service.
     """
 
     def __init__(

@@ -3,9 +3,9 @@
 If the experiment has a `[cpu]` table, the simulation records *samples* (`CpuUsed`). Each says how busy one node was
 during a short time, and how long its queue of messages was.
 
-A node is *saturated* while it is busy all the time, or its queue overflows. That alone does no harm: clients without a
-rate keep a node saturated, and still get every answer in time. The node is *overloaded* if its queue has a *cost*: the
-queue overflows, a message waits in it for a whole client timeout, or operations go unserved. A queue that is still
+A node is *saturated* while it is busy all the time, or its queue overflows. That alone does no damage: clients without
+a rate keep a node saturated, and still get every answer in time. The node is *overloaded* if its queue has a *cost*:
+the queue overflows, a message waits in it for a whole client timeout, or operations go unserved. A queue that is still
 growing when the load ends is an overload too, because it would have had such a cost in a longer run.
 
     saturated            [--------------------------)

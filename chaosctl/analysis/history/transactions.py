@@ -133,7 +133,7 @@ class DistributedTransaction(msgspec.Struct):
         commit_decisions = [event for event in self.decisions if event.decision == "commit"]
         return any(event.time <= time_ns for event in (*self.events_of_type(Committed), *commit_decisions))
 
-    def is_under_way(self, cutoff_ns: int) -> bool:
+    def is_in_flight(self, cutoff_ns: int) -> bool:
         """Return whether the transaction is unfinished, but not yet overdue: it was active after the cutoff.
 
         A transaction that was already decided by the cutoff gets no more time. See `settled_by_ns`.
@@ -221,7 +221,7 @@ def without_lock_conflicts(recording: Recording, calls: Sequence[Call]) -> list[
 
     conflicts = set()
     for call in sorted(failures, key=lambda call: call.ended_ns):
-        if call.is_answered:  # A correct refusal needs no explanation.
+        if call.has_result:  # A correct refusal needs no explanation.
             continue
         if call.invoked.f not in served_kinds:
             continue

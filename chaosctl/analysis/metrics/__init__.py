@@ -62,8 +62,8 @@ METRICS: dict[str, str] = {
     "overdrawn": "chaosctl.analysis.metrics.consistency:Overdrawn",
 }
 
-HARM = ("lost-writes", "overdrawn", "damaging-writes", "stale-reads", "fractured-reads", "dirty-reads")
-"""The metrics that count harm to data, the worst first."""
+ANOMALY_METRICS = ("lost-writes", "overdrawn", "damaging-writes", "stale-reads", "fractured-reads", "dirty-reads")
+"""The metrics that count data anomalies, the worst first."""
 
 INTERNAL_WORK = {
     "messages-per-operation",

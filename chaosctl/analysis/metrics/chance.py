@@ -71,7 +71,7 @@ def may_be_chance(streak: Streak, outage: OutageEstimate, silences: Silences, de
             continue
         others = [silence.missed for silence in comparable.values() if silence is not streak.silence]
         # The keys are the numbers of the silences, and silence n follows the nth success.
-        error_rate = _share_that_fails(others, answer_count=max(comparable) - min(comparable))
+        error_rate = _share_that_fails(others, result_count=max(comparable) - min(comparable))
 
         degraded_homes = {call.home for call in chain(*others)}
         weight_at_degraded = sum(weights[home] for home in degraded_homes)
@@ -99,7 +99,7 @@ def are_too_many_for_chance(failure_count: int, count: int, usual_share: float) 
 
 def is_as_bad_as(call: Call, wait_ns: int) -> bool:
     """Return whether an operation failed, or took more than half as long as a wait."""
-    return not call.is_answered or 2 * call.elapsed_ns > wait_ns
+    return not call.has_result or 2 * call.elapsed_ns > wait_ns
 
 
 def _comparable_silences(
@@ -122,12 +122,12 @@ def _comparable_silences(
     return {number: silence for number, silence in by_number.items() if any(map(is_alike, silence.missed))}
 
 
-def _share_that_fails(streaks: Sequence[Sequence[Call]], answer_count: int) -> float:
+def _share_that_fails(streaks: Sequence[Sequence[Call]], result_count: int) -> float:
     """Estimate the probability that an operation is missed, from streaks and the number of successes between them."""
     missed_count = sum(map(len, streaks))
     # A few errors that lie close together do not show a system in which most operations fail.
-    count = missed_count + max(answer_count, min(NEARBY_SILENCES))
+    count = missed_count + max(result_count, min(NEARBY_SILENCES))
     # There are two estimates: the ratio of missed operations, and the ratio of successes that a streak follows. They
     # agree if failures are independent. The second estimate is lower if the streaks are real outages.
-    error_rate = min(missed_count / count, len(streaks) / answer_count)
+    error_rate = min(missed_count / count, len(streaks) / result_count)
     return (error_rate * count + MIN_MISSED) / (count + MIN_MISSED)  # Add failures, as small samples are noisy.

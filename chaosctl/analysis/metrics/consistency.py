@@ -34,9 +34,9 @@ from chaosctl.analysis.metrics.metric import (
     Dimension,
     Direction,
     Observed,
-    ShareSample,
+    RatioSample,
     counts_by_phase,
-    shares_by_phase,
+    ratios_by_phase,
 )
 from chaosctl.analysis.metrics.needs import NO_EMBEDDED_BROKER, READS, WRITES, AnyOf
 
@@ -121,17 +121,17 @@ class StaleReads:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
         all_reads = []
-        reads_by_side: defaultdict[str, list[ShareSample]] = defaultdict(list)
+        reads_by_side: defaultdict[str, list[RatioSample]] = defaultdict(list)
         for call, is_stale in checked_reads(observed.recording):
-            read = ShareSample(call.invoked.time, is_hit=is_stale)
+            read = RatioSample(call.invoked.time, is_hit=is_stale)
             all_reads.append(read)
             read_side = observed.phases.side_at(call.node, call.invoked.time)
             if read_side is not None:
                 reads_by_side[read_side].append(read)
 
-        values = shares_by_phase(observed, all_reads)
+        values = ratios_by_phase(observed, all_reads)
         for side, reads in sorted(reads_by_side.items()):
-            values += shares_by_phase(observed, reads, side)
+            values += ratios_by_phase(observed, reads, side)
         return values
 
 

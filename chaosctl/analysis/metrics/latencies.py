@@ -55,7 +55,7 @@ class Latencies:
         answers: list[Sample] = []
         self._failures: list[Sample] = []
         for sample in samples:
-            if sample.call.is_answered:
+            if sample.call.has_result:
                 answers.append(sample)
             else:
                 self._failures.append(sample)
@@ -121,7 +121,7 @@ class Latencies:
 def latencies_by_slice(recording: Recording) -> dict[Slice, Latencies]:
     """Return the distribution of each slice in which an operation was due."""
     demand = demand_of(recording)
-    waits = [_span_of(call) for call in demand.calls if call.is_answered and demand.is_affected(call)]
+    waits = [_span_of(call) for call in demand.calls if call.has_result and demand.is_affected(call)]
     ended_by_repair = set(demand.phases.cut_off_by_repair(waits))
     latencies = {}
     for selection, samples in demand.by_slice.items():

@@ -13,7 +13,7 @@ one would make them look better. Anomalies such as stale reads count whenever th
 Most metrics collect their observations, and pass them to one of three functions:
 
 - `counts_by_phase` takes times, such as those of elections.
-- `shares_by_phase` takes `ShareSample`s, such as reads that were stale or not.
+- `ratios_by_phase` takes `RatioSample`s, such as reads that were stale or not.
 - `longest_duration` takes `Interval`s, such as those from a crash to the next leader.
 
 Each value also has the number of observations behind it: its *samples*.
@@ -147,7 +147,7 @@ class Interval(NamedTuple):
         return self.start_ns, self.end_ns
 
 
-class ShareSample(NamedTuple):
+class RatioSample(NamedTuple):
     """One sample of a ratio. For the ratio of stale reads, it is a read, and a hit is a stale one."""
 
     time_ns: int
@@ -208,7 +208,7 @@ def counts_by_phase(
     return values
 
 
-def shares_by_phase(observed: Observed, observations: list[ShareSample], side: str = "") -> list[MeasuredValue]:
+def ratios_by_phase(observed: Observed, observations: list[RatioSample], side: str = "") -> list[MeasuredValue]:
     """Return the ratio of hits for each phase that has observations. `side` only labels the values.
 
     The hits are anomalies, so `all` covers every phase from time 0 on, even after all faults were healed.

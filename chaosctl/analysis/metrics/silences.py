@@ -1,12 +1,12 @@
 """Splits a run into *silences*, the times between two successes, and finds the operations that each silence has missed.
 
-A valid rejection counts as a success. An operation is *missed* if it failed or had to wait. It belongs to the silence in
-which a healthy system would have responded. So if responses usually take 2 ms, a write that is sent at 1 s and times
+A valid rejection counts as a success. An operation is *missed* if it failed or had to wait. It belongs to the silence
+in which a healthy system would have responded. So if responses usually take 2 ms, a write that is sent at 1 s and times
 out at 6 s is missed at 1.002 s.
 
     successes        |   |                 |   |
     missed                  x   x   x   x
-    silence number     0   1          2          3   4
+    silence number 0   1          2          3   4
 """
 
 from bisect import bisect_left, bisect_right
@@ -27,7 +27,7 @@ class Silence(NamedTuple):
     end_ns: int
     missed: list[Call]
     """In the order in which they were due."""
-    ending_answer: Call | None
+    ending_success: Call | None
     """None for the last silence of a run."""
 
 
@@ -36,24 +36,24 @@ class Silences:
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
         self._demand = demand
-        successes = sorted((call for call in calls if call.is_answered), key=attrgetter("ended_ns"))
-        self._answers_ns = [call.ended_ns for call in successes]
+        successes = sorted((call for call in calls if call.has_result), key=attrgetter("ended_ns"))
+        self._successes_ns = [call.ended_ns for call in successes]
         # If a fault came before the first operation, an outage may have begun with that fault.
         earlier_faults_ns = [time_ns for time_ns in demand.fault_starts_ns if time_ns < calls[0].due_ns]
         start_ns = max(demand.startup.end_ns, max(earlier_faults_ns, default=calls[0].due_ns))
         end_ns = min(demand.phases.end_ns, max(call.ended_ns for call in calls))
-        self._spans = list(pairwise([start_ns, *self._answers_ns, end_ns]))
+        self._spans = list(pairwise([start_ns, *self._successes_ns, end_ns]))
 
         self.with_misses: dict[int, Silence] = {}
         """The silences in which something was missed, by their number."""
         for call in calls:
-            expected_ns = demand.usual_latencies.expected_answer_ns(call)
-            number = bisect_right(self._answers_ns, expected_ns)
+            expected_ns = demand.usual_latencies.expected_response_ns(call)
+            number = bisect_right(self._successes_ns, expected_ns)
             if not self._is_missed(call, expected_ns, number):
                 continue
             if number not in self.with_misses:
                 next_success = successes[number] if number < len(successes) else None
-                self.with_misses[number] = Silence(*self._spans[number], missed=[], ending_answer=next_success)
+                self.with_misses[number] = Silence(*self._spans[number], missed=[], ending_success=next_success)
             self.with_misses[number].missed.append(call)
 
     def spans_without_misses(self) -> list[Span]:
@@ -61,17 +61,17 @@ class Silences:
 
     def span_around(self, time_ns: int) -> Span:
         """Return the silence in which a time lies."""
-        return self._spans[bisect_right(self._answers_ns, time_ns)]
+        return self._spans[bisect_right(self._successes_ns, time_ns)]
 
-    def has_answer_within(self, span: Span) -> bool:
+    def has_success_within(self, span: Span) -> bool:
         start_ns, end_ns = span
-        return bisect_right(self._answers_ns, start_ns) < bisect_left(self._answers_ns, end_ns)
+        return bisect_right(self._successes_ns, start_ns) < bisect_left(self._successes_ns, end_ns)
 
     def near(self, span: Span, reach: int) -> dict[int, Silence]:
         """Return the part of `with_misses` that lies in a span, or up to `reach` successes before or after it."""
         start_ns, end_ns = span
-        first = bisect_right(self._answers_ns, start_ns) - reach
-        last = bisect_left(self._answers_ns, end_ns) + reach
+        first = bisect_right(self._successes_ns, start_ns) - reach
+        last = bisect_left(self._successes_ns, end_ns) + reach
         return {number: self.with_misses[number] for number in range(first, last + 1) if number in self.with_misses}
 
     def _is_missed(self, call: Call, expected_ns: int, number: int) -> bool:
@@ -79,7 +79,7 @@ class Silences:
         since_ns, until_ns = self._spans[number]
         if max(since_ns, expected_ns) >= until_ns:  # The run ended before the response was due.
             return False
-        if not call.is_answered:
+        if not call.has_result:
             return True
         if call.ended_ns <= expected_ns:
             return False

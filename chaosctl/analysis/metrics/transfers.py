@@ -27,7 +27,7 @@ from chaosctl.analysis.history.events import group_by_node, was_emitted
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.transactions import DistributedTransaction, transactions_of, transfer_id_of
-from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, ShareSample, shares_by_phase
+from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, RatioSample, ratios_by_phase
 from chaosctl.analysis.metrics.needs import AUDITS, AnyOf
 
 
@@ -175,8 +175,8 @@ def _share_of_exposed_audits(observed: Observed, exposures: list[_Exposure]) -> 
         if not audit.invoked.final:
             index = indexes_by_node.get(audit.node)
             is_exposed = index is not None and index.encloses(audit)
-            observations.append(ShareSample(audit.invoked.time, is_hit=is_exposed))
-    return shares_by_phase(observed, observations)
+            observations.append(RatioSample(audit.invoked.time, is_hit=is_exposed))
+    return ratios_by_phase(observed, observations)
 
 
 class _SpanIndex:

@@ -38,7 +38,7 @@ class UsualLatencies:
         f = call.invoked.f
         return self._ns_by_route.get((f, call.home)) or self._slowest_ns_by_f.get(f, 0)
 
-    def expected_answer_ns(self, call: Call) -> int:
+    def expected_response_ns(self, call: Call) -> int:
         """Return when a healthy system would have responded."""
         sent_ns = call.due_ns if call.error == NOT_SENT else call.invoked.time
         return sent_ns + self.latency_ns(call)

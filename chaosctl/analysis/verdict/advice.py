@@ -55,7 +55,7 @@ def too_few_operations(recording: Recording, why: str, **counts: int) -> CheckRe
     return _untested_with_advice(recording, why, advice_for_more_operations(recording), counts)
 
 
-def too_few_answers(recording: Recording, why: str, **counts: int) -> CheckResult:
+def too_few_responses(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that answers are missing. Advise how to get them."""
     advice = advice_on_failures(recording, calls_of(recording)) or advice_for_more_operations(recording)
     return _untested_with_advice(recording, why, advice, counts)
@@ -115,28 +115,28 @@ def advice_for_more_operations(recording: Recording, f: str | None = None) -> st
     """Return what to change so that more operations get an answer. With `f`, that operation must be sent more often."""
     info = recording.info
     calls = workload_calls(recording)
-    answer_count = sum(call.is_answered for call in calls)
+    result_count = sum(call.has_result for call in calls)
     if info.load.is_scripted:
         return "Add operations to workload.script."
     if not calls:
         length_ns = max(info.end_ns, NS_PER_S)
         rate = math.ceil(ENOUGH_OPERATIONS * NS_PER_S / length_ns)
         return f"Set workload.rate = {rate}."
-    if not answer_count and (advice := advice_on_failures(recording, calls)):
+    if not result_count and (advice := advice_on_failures(recording, calls)):
         return advice
-    if answer_count >= ENOUGH_OPERATIONS and f is None:
+    if result_count >= ENOUGH_OPERATIONS and f is None:
         return "A longer run will not help: change workload.options or the faults, or remove this check."
 
     # Aim for twice the need, because clients choose operations at random.
     factor = max(EXTENSION_FACTOR, 2 * ENOUGH_OPERATIONS / len(calls))
     # Faults may last as long as `duration` does. If they stop most operations, only time without them helps.
-    key = "duration" if 2 * answer_count > len(calls) else "grace"
+    key = "duration" if 2 * result_count > len(calls) else "grace"
     return f'Set {key} = "{math.ceil(factor * info.end_ns / NS_PER_S)}s".'
 
 
 def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
     """Return what to change so that the failed ones among these calls succeed, or "" if none failed."""
-    failures = [call for call in calls if not call.is_answered]
+    failures = [call for call in calls if not call.has_result]
     if not failures:
         return ""
     info = recording.info
@@ -196,7 +196,7 @@ def error_text(call: Call) -> str:
     return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
 
 
-def unmatched_answers_clause(recording: Recording) -> str:
+def unmatched_responses_clause(recording: Recording) -> str:
     """Return a clause to append to a reason, such as ": 3 responses matched no request, ...", or "" if all matched."""
     unmatched = events_of(recording, NeverAsked)
     if not unmatched:

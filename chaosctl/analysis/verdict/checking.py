@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import load_check
-from chaosctl.analysis.checks.check import Check, Timing, harm_of, require_valid_damage, timing_of
+from chaosctl.analysis.checks.check import Check, Timing, anomaly_of, require_valid_damage, timing_of
 from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.recording import Recording, RunInfo
@@ -99,7 +99,7 @@ def _doubt_failure_after_allowed_loss(result: CheckResult, recording: Recording)
         if why := why_loss_is_allowed(row.fault.stop_kind, promises):
             doubt = untested(f'The fault "{row.name}" may lose data, because {why}.', Evidence(result.why))
             doubt = doubt.with_advice("To check the data, remove that fault or the promise.")
-            return replace(doubt, rank=result.rank, harm=result.harm)
+            return replace(doubt, rank=result.rank, anomaly=result.anomaly)
     return result
 
 
@@ -110,14 +110,14 @@ def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> Check
     """
     busy = describe_disturbance(recording, with_short_delays=True)
     if result.result is Verdict.PASS and busy:
-        return replace(untested(busy, Evidence(result.why)), disturbance=busy, rank=result.rank, harm=result.harm)
+        return replace(untested(busy, Evidence(result.why)), disturbance=busy, rank=result.rank, anomaly=result.anomaly)
     return result
 
 
 def run_check(
     name: str, check: Check, recording: Recording, on_misfit: Callable[[str], object] = lambda _why: None
 ) -> CheckResult:
-    """Return the check's own result, completed with the rank and the harm that the check declares.
+    """Return the check's own result, completed with the rank and the anomaly that the check declares.
 
     If a built-in check raises an exception on this recording, the result is unknown, and `on_misfit` is called with the
     reason.
@@ -125,7 +125,7 @@ def run_check(
     result = _result_or_unknown(name, check, recording, on_misfit)
     if is_user_file(name):
         require_valid_damage(name, result)
-    return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL), harm=result.harm or harm_of(check))
+    return replace(result, rank=getattr(check, "rank", Rank.PROTOCOL), anomaly=result.anomaly or anomaly_of(check))
 
 
 def _result_or_unknown(

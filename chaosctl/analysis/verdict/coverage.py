@@ -42,7 +42,7 @@ from chaosctl.analysis.verdict.advice import (
     advice_on_failures,
     error_text,
     load_key,
-    unmatched_answers_clause,
+    unmatched_responses_clause,
 )
 from chaosctl.analysis.verdict.fault_effects import gaps_of_ineffective_faults
 from chaosctl.analysis.verdict.gap import BUSY_MACHINE, CoverageGap
@@ -170,7 +170,7 @@ def _why_nothing_finished(recording: Recording) -> Iterator[CoverageGap]:
         # If the run was interrupted, the workload is not to blame.
         yield CoverageGap("nothing-finished", "Clients sent no operation.", advice if recording.complete else None)
     elif not any(row.type in ("ok", "fail") for row in rows):
-        unmatched = unmatched_answers_clause(recording)
+        unmatched = unmatched_responses_clause(recording)
         advice = IN_REPLY_TO_ADVICE if unmatched else advice_on_failures(recording, calls_of(recording))
         yield CoverageGap("nothing-finished", f"No operation finished{unmatched}.", advice)
 
@@ -207,7 +207,7 @@ def _why_never_succeeded(recording: Recording) -> Iterator[CoverageGap]:
             # An experiment on a pattern may script just a few operations, and intend that a fault makes them fail.
             continue
         why = f"No {f} succeeded, of {len(tries)} sent"
-        if unmatched := unmatched_answers_clause(recording):
+        if unmatched := unmatched_responses_clause(recording):
             yield CoverageGap("never-succeeded", f"{why}{unmatched}.", IN_REPLY_TO_ADVICE)
         else:
             yield CoverageGap("never-succeeded", f"{why} ({error_text(tries[0])}).", _advice_on_tries(recording, tries))

@@ -100,7 +100,7 @@ def _of_stopped_run(result: CheckResult, *, must_fail: bool) -> CheckResult:
     expected to fail, a pass becomes unknown, because the violation might have come later.
     """
     if result.result is Verdict.UNKNOWN or (must_fail and result.result is Verdict.PASS):
-        return replace(untested(ENDED_EARLY), rank=result.rank, harm=result.harm)
+        return replace(untested(ENDED_EARLY), rank=result.rank, anomaly=result.anomaly)
     return result
 
 

@@ -158,7 +158,7 @@ def _too_good_spans(recording: Recording) -> list[Span]:
             is_timeout_known = bool(event.timeout_key)
             # On a saturated machine, a recorded delay is no single wait, but a whole time without enough CPU.
             is_short = is_timeout_known and length_ns <= event.timeout_ns and not event.is_saturated
-            # A short delay counts only near a change: from one length before the delay to the end of its harm.
+            # A short delay counts only near a change: from one length before the delay to the end of its impact.
             surroundings = (round(start_ns - length_ns), round(start_ns + DELAY_COST * length_ns))
             if not is_short or overlapping_spans(changes, surroundings):
                 spans.append((round(start_ns), round(start_ns + length_ns)))

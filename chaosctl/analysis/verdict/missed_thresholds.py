@@ -107,7 +107,7 @@ def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) ->
     if percentile is None:
         return None
     is_weighted = recording.info.load.is_closed_loop
-    answers = [sample.call for sample in demand_of(recording).by_slice[selection] if sample.call.is_answered]
+    answers = [sample.call for sample in demand_of(recording).by_slice[selection] if sample.call.has_result]
     timeouts_and_errors = percentile.counted
     calls = [call for call in _distinct(answers) + timeouts_and_errors if waited_ns(call) > threshold.max * NS_PER_MS]
     claim = f"{_share(calls, selection, recording)} took longer than {threshold.max:g} ms"
@@ -207,7 +207,7 @@ def _describe_group(outcome: str, calls: Sequence[Call], demand: Demand) -> Evid
     whom = _describe_asked_nodes(calls, demand.phases.faults)
     first, last = time_text(calls[0].due_ns), time_text(calls[-1].due_ns)
     when = at_time(calls[0].due_ns) if first == last else f"from {first} to {last}"
-    if calls[0].is_answered:
+    if calls[0].has_result:
         outcome += f", in up to {max(call.latency_ns for call in calls) / NS_PER_MS:.0f} ms"
     verb = "would have called" if calls[0].error == NOT_SENT else "called"
     text = f"{len(calls)} {outcome}: clients of {_names(homes)} {verb} {whom} {when}."

@@ -9,7 +9,7 @@ Which signs of an overload count depends on the run:
     sign                                            counts                                  asked by
     a recorded queue, until the load ends           always                                  `why_overloaded`
     any recorded queue, a backlog, lock conflicts   at the default rate                     `why_overloaded`
-    late answers without any fault                  at the default rate, or for a service   `why_not_served_when_calm`
+    late answers without any fault                  at the default rate, or for a service   `why_fails_without_faults`
 
 Only the queue of a simulated node is recorded (`history/overloads.py`). An experiment may fill it on purpose, and can
 still pass if the system recovers while clients send. The limit of a disk, a link, a lock or a service shows only in the
@@ -89,12 +89,12 @@ def why_overloaded(recording: Recording) -> OverloadReason | None:
     calm_calls = _calm_calls(recording)
     if reason := describe_backlog(recording) or _describe_lock_conflicts(recording, calm_calls):
         return OverloadReason(reason, rate_advice(recording))
-    if not any(call.is_answered for call in calm_calls):
+    if not any(call.has_result for call in calm_calls):
         return None  # A lower rate would not help, and `coverage.py` finds a better explanation.
-    return why_not_served_when_calm(recording)
+    return why_fails_without_faults(recording)
 
 
-def why_not_served_when_calm(recording: Recording) -> OverloadReason | None:
+def why_fails_without_faults(recording: Recording) -> OverloadReason | None:
     """Return why a service, or any subject at the default rate, did not serve its load without a fault, or None.
 
     Queues take time to grow, so `steady_state.py` asks this besides looking at its own short window. Here all *calm*
@@ -194,7 +194,7 @@ def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
     unserved = [call for call in calls if not call.is_in_time]
     summary = f"Without any fault, only {len(calls) - len(unserved)} of {len(calls)} operations succeeded"
     # An unserved operation that has an answer got it after the timeout.
-    late_count = sum(call.error in ("net-timeout", "timeout") or call.is_answered for call in unserved)
+    late_count = sum(call.error in ("net-timeout", "timeout") or call.has_result for call in unserved)
     if late_count > MAX_LATE_SHARE * len(calls):
         return OverloadReason(f"{summary} in time.", rate_advice(recording))
     # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
@@ -245,7 +245,7 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
     """Return the latency of the fastest answer to each kind of operation that got one."""
     fastest_ns: dict[str, int] = {}
     for call in calls_of(recording):
-        if call.is_answered:
+        if call.has_result:
             # An answer from the warm-up is recorded at time 0, and its `waited` says how much earlier it came.
             latency_ns = call.elapsed_ns - call.last.waited
             fastest_ns[call.invoked.f] = min(latency_ns, fastest_ns.get(call.invoked.f, END_OF_TIME))

@@ -15,22 +15,22 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 
 from chaosctl.analysis.history.files.findings import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     Overdue,
     Rank,
     Verdict,
 )
 
 __all__ = [
+    "Anomaly",
     "CheckResult",
     "ComparedValue",
     "Damage",
     "Evidence",
-    "Harm",
     "Rank",
     "Verdict",
     "in_report_order",

@@ -22,7 +22,7 @@ from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import ORDINARY_REFUSALS
+from chaosctl.analysis.history.records import ORDINARY_REJECTIONS
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.metrics.chance import MIN_STREAKS
@@ -31,7 +31,7 @@ from chaosctl.analysis.verdict.overload import (
     describe_backlog,
     describe_overloads,
     rate_advice,
-    why_not_served_when_calm,
+    why_fails_without_faults,
 )
 from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -61,7 +61,7 @@ class _SteadyWindow(NamedTuple):
 def why_not_steady(recording: Recording) -> list[str]:
     """Return each reason why the system did not work without faults; none if it did."""
     # Look for an overload first, and in all times without faults, because it may not show in the short window.
-    if diagnosis := why_not_served_when_calm(recording):
+    if diagnosis := why_fails_without_faults(recording):
         return [f"{diagnosis.reason} {diagnosis.advice}"]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
@@ -157,7 +157,7 @@ def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]
 
 
 def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
-    """Leave out ORDINARY_REFUSALS, and the operations that a node always refused while another node served them.
+    """Leave out ORDINARY_REJECTIONS, and the operations that a node always refused while another node served them.
 
     A follower that refuses all writes is healthy if its leader accepts them. A timeout is no refusal, and stays in.
     """
@@ -169,7 +169,7 @@ def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
         is_served_here = any((node, call.invoked.f) in served_by_node for node in call.nodes)
         is_served_only_elsewhere = call.invoked.f in served_anywhere and not is_served_here
         is_refusal_of_follower = is_served_only_elsewhere and call.error != "net-timeout"
-        if not is_refusal_of_follower and call.error not in ORDINARY_REFUSALS:
+        if not is_refusal_of_follower and call.error not in ORDINARY_REJECTIONS:
             remaining_calls.append(call)
     return remaining_calls
 

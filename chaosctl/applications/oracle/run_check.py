@@ -15,11 +15,11 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     passed,
     untested,
     violated,
@@ -47,7 +47,7 @@ EFFECT_BY_HARM = {
 class Changes:
     """Gives the verdict of the oracle on the trials of one run. `DESCRIPTIONS` has the text for users."""
 
-    harm = Harm("work lost or duplicated", counted_as=("lost-writes",), is_main=False)
+    anomaly = Anomaly("work lost or duplicated", counted_as=("lost-writes",), is_main=False)
     timing = Timing.END_OF_RUN
     needs = ()
 

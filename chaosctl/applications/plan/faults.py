@@ -131,8 +131,8 @@ def _first_and_last_calls(request: RequestMessages) -> list[UsualMessage]:
 def _window_ends(request: RequestMessages) -> Iterator[UsualMessage]:
     """Yield the commits at which a crash leaves a program's work half done.
 
-    A *window* is the time from a program's commit or delivery to its next commit. A crash at the end of the window loses
-    that next commit, while the earlier step stays.
+    A *window* is the time from a program's commit or delivery to its next commit. A crash at the end of the window
+    loses that next commit, while the earlier step stays.
     """
     has_begun = set()
     for message in request.messages:

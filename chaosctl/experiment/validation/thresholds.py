@@ -73,9 +73,9 @@ def _unknown_metric_text(scope: Scope, word: str) -> str:
 
 
 def _offered_metrics(scope: Scope) -> list[str]:
-    """Return the metrics that this experiment can measure, with the price of its pattern first."""
-    price = scope.pattern.price if scope.pattern else {}
-    names = sorted(scope.catalogue.dimensions_by_metric(), key=lambda name: name not in price)
+    """Return the metrics that this experiment can measure, with the cost metrics of its pattern first."""
+    cost_metrics = scope.pattern.cost_metrics if scope.pattern else {}
+    names = sorted(scope.catalogue.dimensions_by_metric(), key=lambda name: name not in cost_metrics)
     return [name for name in names if _metric_error(scope, name) is None]
 
 

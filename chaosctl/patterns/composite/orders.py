@@ -10,7 +10,7 @@ A storefront accepts an order even if it can reach no other part. It then repeat
        └────── no stock has a unit ───────────────────────────────> refused
 
 So an order that a customer was told of is never lost. It is sold and charged once, or not at all, and no unit is sold
-twice. The price: customers see data that may be as old as the option `expiry`, and an order stays pending while a part
+twice. The cost: customers see data that may be as old as the option `expiry`, and an order stays pending while a part
 that it needs is down.
 
 BASE stands for basically available, soft state, eventually consistent. *Soft state* is data that a storefront keeps
@@ -31,7 +31,7 @@ from msgspec.structs import replace
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Interval, Options, Pattern, Retry, Timeout
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysResponding, Interval, Options, Pattern, Retry, Timeout
 from chaosctl.node.role import Role
 from chaosctl.node.scheduler import Lock
 
@@ -254,7 +254,7 @@ class Stock(Role["OrdersOptions"]):
     """Sells its share of the units, at most one to each order.
 
     Each stock owns a share of each item, and sells it without asking the others (P. O'Neil, "The Escrow Transactional
-    Method", 1986). So together they never sell more than there is, whatever is isolated. The price: the units of a
+    Method", 1986). So together they never sell more than there is, whatever is isolated. The cost: the units of a
     stock that is down cannot be sold until it is back.
     """
 
@@ -663,7 +663,7 @@ class WholeStock(Stock):
 ORDERS = Pattern(
     name="orders",
     summary="A shop of independent services that are eventually consistent (BASE)",
-    roles=AlwaysAnswering({"storefront": Storefront, "stock": Stock, "till": Till}),
+    roles=AlwaysResponding({"storefront": Storefront, "stock": Stock, "till": Till}),
     workloads=("shop",),
     checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
     tolerates=CRASH_RECOVERY,
@@ -674,7 +674,7 @@ ORDERS = Pattern(
         Reserve: "reserve a unit for order {number}",
         Settled: "settles order {order}: it is {status}",
     },
-    price={"convergence-time": "with an order not yet settled everywhere"},
+    cost_metrics={"convergence-time": "with an order not yet settled everywhere"},
     options=OrdersOptions,
     settle=1.0,
     broken={

@@ -28,7 +28,7 @@ from typing import Any, NamedTuple
 from chaosctl.node.challenge import CardLine, Challenge, Played
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import ASYNCHRONY, AlwaysAnswering, Pattern, Pause, Variants, majority
+from chaosctl.node.pattern import ASYNCHRONY, AlwaysResponding, Pattern, Pause, Variants, majority
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.node.shapes import Log, Value
@@ -349,9 +349,9 @@ class Account(Role["SplitBrainOptions"]):
         confirmed = await self.rpc(self.node_id, question, self.timer("request_timeout"), WhoLeadsOk)
         await self.take_over(confirmed.term)  # This node may lead a newer term by now.
 
-    async def forward(self, leader: str, request: Message, answer: type[MessageT]) -> MessageT:
+    async def forward(self, leader: str, request: Message, reply_type: type[MessageT]) -> MessageT:
         """Pass a request on to the leader, and return its answer. Raises RpcError if it refuses or does not answer."""
-        return await self.rpc(leader, request, self.timer("request_timeout"), answer)
+        return await self.rpc(leader, request, self.timer("request_timeout"), reply_type)
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
         """Answer a client as soon as enough copies have the entries up to this place."""
@@ -549,13 +549,13 @@ def money_paid_out(played: Played) -> Iterator[CardLine]:
     paid = sum(call.invoked.value["amount"] for call in played.confirmed("withdraw"))
     deposits = [call for call in played.calls if call.invoked.f == "deposit" and call.outcome != "fail"]
     had = played.options.opening + sum(call.invoked.value["amount"] for call in deposits)
-    yield CardLine(f"Paid out {paid} of {had}.", is_harm=paid > had)
+    yield CardLine(f"Paid out {paid} of {had}.", is_anomaly=paid > had)
 
 
 SPLIT_BRAIN = Pattern(
     name="split-brain",
     summary="One replicated bank account. During a partition, both sides accept writes, or only a majority",
-    roles=AlwaysAnswering({"member": AccountMember, "account": Account}),
+    roles=AlwaysResponding({"member": AccountMember, "account": Account}),
     roles_on_every_node=("member", "account"),
     workloads=("account",),
     checks=(
@@ -573,7 +573,7 @@ SPLIT_BRAIN = Pattern(
         BookOk: "acknowledges entry {place} to a client: balance {balance}",
         Discarded: "discards its diverging entries",
     },
-    price={"failover-time": "until a new leader was elected"},
+    cost_metrics={"failover-time": "until a new leader was elected"},
     options=SplitBrainOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",
@@ -595,7 +595,7 @@ SPLIT_BRAIN = Pattern(
     challenge=Challenge(
         "Overdraw the account.",
         "Split n1 and n2 from the others. Once there are two leaders, withdraw all the money on each side.",
-        lambda played: any(line.is_harm for line in money_paid_out(played)),
+        lambda played: any(line.is_anomaly for line in money_paid_out(played)),
         moves=("split", "heal", "send"),
     ),
     client_card=money_paid_out,

@@ -28,7 +28,7 @@ from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
     ASYNCHRONY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Duration,
     Interval,
     Mode,
@@ -669,10 +669,10 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
 MULTI_PAXOS = Pattern(
     name="multi-paxos",
     summary="A key-value store on a log that Multi-Paxos replicates, with a stable leader",
-    roles=AlwaysAnswering({"acceptor": LogAcceptor, "proposer": LogProposer, "store": LeasedStore}),
+    roles=AlwaysResponding({"acceptor": LogAcceptor, "proposer": LogProposer, "store": LeasedStore}),
     workloads=("key-value",),
     checks=("linearizable", "agreement", "promise-kept", "one-value-a-ballot", "election-safety", "log-agreement"),
-    price={"failover-time": "until a new leader was elected"},
+    cost_metrics={"failover-time": "until a new leader was elected"},
     options=MultiPaxosOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -24,7 +24,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
-    AlwaysAnswering,
+    AlwaysResponding,
     Mode,
     Options,
     Pattern,
@@ -568,7 +568,7 @@ def chosen_values(played: Played) -> Iterator[CardLine]:
     """Yield each chosen value with the ballot that chose it first. There must be only one."""
     choices = ", and ".join(f"{choice.value} in ballot {ballot_text(choice.ballot)}" for choice in played.choices)
     if len(played.choices) > 1:
-        yield CardLine(f"Two values are chosen: {choices}.", is_harm=True)
+        yield CardLine(f"Two values are chosen: {choices}.", is_anomaly=True)
     elif played.choices:
         yield CardLine(f"One value is chosen: {choices}.")
 
@@ -647,7 +647,7 @@ WALKTHROUGH = Walkthrough(
 PAXOS = Pattern(
     name="paxos",
     summary="Single-decree Paxos: proposers, acceptors and learners agree on one value",
-    roles=AlwaysAnswering({"proposer": Proposer, "acceptor": Acceptor, "learner": Learner}),
+    roles=AlwaysResponding({"proposer": Proposer, "acceptor": Acceptor, "learner": Learner}),
     workloads=("consensus",),
     checks=(
         "agreement",
@@ -664,7 +664,7 @@ PAXOS = Pattern(
         Accept: "accept value {value} in ballot {ballot}?",
         Refused: "rejected: ballot {ballot} is preempted by {promised}",
     },
-    price={"time-to-chosen": "after the first proposal", "ballots-wasted": ""},
+    cost_metrics={"time-to-chosen": "after the first proposal", "ballots-wasted": ""},
     options=PaxosOptions,
     grace=1.5,
     broken=Variants("chaosctl.patterns.consensus.paxos_broken:BROKEN"),

@@ -28,7 +28,7 @@ from chaosctl.node.messages import Message
 from chaosctl.node.pattern import (
     ASYNCHRONY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Pattern,
     RequestTimeout,
     Retry,
@@ -505,7 +505,7 @@ def last_overwriting(played: Played) -> list[CardLine]:
 RAFT = Pattern(
     name="raft",
     summary="A key-value store on a log that Raft replicates",
-    roles=AlwaysAnswering({"voter": Replica, "store": ReplicatedStore}),
+    roles=AlwaysResponding({"voter": Replica, "store": ReplicatedStore}),
     workloads=("key-value",),
     checks=(
         "linearizable",
@@ -517,7 +517,7 @@ RAFT = Pattern(
         "terms-grow",
         "quorum-backed",
     ),
-    price={"failover-time": "until a new leader was elected"},
+    cost_metrics={"failover-time": "until a new leader was elected"},
     options=RaftLogOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

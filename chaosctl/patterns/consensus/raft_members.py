@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from chaosctl.node.event import Event
 from chaosctl.node.messages import Message, RpcError
-from chaosctl.node.pattern import AlwaysAnswering
+from chaosctl.node.pattern import AlwaysResponding
 from chaosctl.patterns.consensus.raft import RAFT, Appended, Entry, Replica
 from chaosctl.patterns.consensus.state_machine import NOOP, Submit
 from chaosctl.patterns.elections.raft_election import LEADER, RequestVote
@@ -324,7 +324,7 @@ def members_in(entry: Entry) -> list[str]:
 
 RAFT_WITH_MEMBERS = dataclasses.replace(
     RAFT,
-    roles=AlwaysAnswering({**RAFT.roles, "voter": Member}),
+    roles=AlwaysResponding({**RAFT.roles, "voter": Member}),
     changes_members=True,
     operator_messages=("change", "change_ok", "hand_over", "hand_over_ok", "timeout_now"),
 )

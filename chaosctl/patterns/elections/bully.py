@@ -25,7 +25,7 @@ from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSet
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Interval,
     Mode,
     Pattern,
@@ -361,7 +361,7 @@ MAJORITY_RULE = {"with the majority rule": Remedy(["system.options.rule=majority
 BULLY = Pattern(
     name="bully",
     summary="Bully election: the running node with the highest number wins",
-    roles=AlwaysAnswering({"member": Member, "executor": Executor, "resource": Resource}),
+    roles=AlwaysResponding({"member": Member, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     single_node_roles=("resource",),
     colocated_with={"executor": "member"},
@@ -375,7 +375,7 @@ BULLY = Pattern(
         "leader-agreed",
     ),
     target_words={"coordinator": "leader"},
-    price={"failover-time": "until a new leader was elected", "messages-per-election": ""},
+    cost_metrics={"failover-time": "until a new leader was elected", "messages-per-election": ""},
     options=BullyOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -10,7 +10,7 @@ detect a crash, the rate and duration of errors. Messages may be lost, late or d
 """
 
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysResponding, Pattern, Variants
 from chaosctl.node.role import Role
 from chaosctl.patterns.elections.suspicion import NfdOptions, Suspicion
 
@@ -103,10 +103,10 @@ class Monitor(Role[NfdOptions]):
 FAILURE_DETECTOR = Pattern(
     name="failure-detector",
     summary="Monitors that suspect unresponsive nodes: fixed timeout, phi accrual or Chen's NFD-S",
-    roles=AlwaysAnswering({"monitor": Monitor, "watched": Watched}),
+    roles=AlwaysResponding({"monitor": Monitor, "watched": Watched}),
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),
-    price={
+    cost_metrics={
         "detect-time": "until every monitor suspected a crashed node",
         "mistake-rate": "false suspicions of a node by a monitor",
     },

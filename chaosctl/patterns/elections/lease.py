@@ -28,7 +28,7 @@ from chaosctl.node.messages import Error, ErrorCode, Message
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Options,
     Pattern,
     Placement,
@@ -341,7 +341,7 @@ def place_roles(nodes: list[str]) -> Placement:
 LEASE = Pattern(
     name="lease",
     summary="Leader election by a lease that a majority grants, with fencing tokens",
-    roles=AlwaysAnswering({"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource}),
+    roles=AlwaysResponding({"grantor": Grantor, "holder": Holder, "executor": Executor, "resource": Resource}),
     placement=place_roles,
     dedicated_role="resource",
     single_node_roles=("resource",),
@@ -356,7 +356,7 @@ LEASE = Pattern(
         "minority-silent",
         "leader-in-the-end",
     ),
-    price={"failover-time": "until a new leader was elected"},
+    cost_metrics={"failover-time": "until a new leader was elected"},
     options=LeaseOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

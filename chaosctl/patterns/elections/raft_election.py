@@ -26,7 +26,7 @@ from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSet
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Interval,
     Options,
     Pattern,
@@ -551,7 +551,7 @@ class RaftOptions(VoterOptions, frozen=True):
 RAFT_ELECTION = Pattern(
     name="raft-election",
     summary="Raft's leader election without a log, with pre-vote and check-quorum",
-    roles=AlwaysAnswering({"voter": Voter, "executor": Executor, "resource": Resource}),
+    roles=AlwaysResponding({"voter": Voter, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     single_node_roles=("resource",),
     colocated_with={"executor": "voter"},
@@ -572,7 +572,7 @@ RAFT_ELECTION = Pattern(
         RequestVote: "vote for me in term {term}?",
         Vote: "vote {granted}",
     },
-    price={"failover-time": "until a new leader was elected", "messages-per-election": ""},
+    cost_metrics={"failover-time": "until a new leader was elected", "messages-per-election": ""},
     options=RaftOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

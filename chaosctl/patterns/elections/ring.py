@@ -25,7 +25,7 @@ from chaosctl.node.messages import Error, ErrorCode, Message, RpcError, TimerSet
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Interval,
     Pattern,
     RequestTimeout,
@@ -350,7 +350,7 @@ class RingOptions(DetectorOptions, frozen=True):
 RING = Pattern(
     name="ring",
     summary="Ring election: a token collects candidates, and the highest one wins",
-    roles=AlwaysAnswering({"ring-member": RingMember, "executor": Executor, "resource": Resource}),
+    roles=AlwaysResponding({"ring-member": RingMember, "executor": Executor, "resource": Resource}),
     dedicated_role="resource",
     single_node_roles=("resource",),
     colocated_with={"executor": "ring-member"},
@@ -364,7 +364,7 @@ RING = Pattern(
         "leader-agreed",
     ),
     target_words={"coordinator": "leader"},
-    price={"failover-time": "until a new leader was elected", "messages-per-election": ""},
+    cost_metrics={"failover-time": "until a new leader was elected", "messages-per-election": ""},
     options=RingOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -129,12 +129,11 @@ class PhiAccrual:
     def timeout(self) -> float:
         """Return after how long a later heartbeat has a probability of 10^-threshold."""
         mean = fmean(self.intervals)
-        variance = math.fsum((interval - mean) ** 2 for interval in self.intervals) / len(
-            self.intervals
-        )  # pstdev takes 20 times as long.
+        # pstdev takes 20 times as long.
+        variance = math.fsum((each - mean) ** 2 for each in self.intervals) / len(self.intervals)
         deviation = max(math.sqrt(variance), MIN_RELATIVE_DEVIATION * mean)
-        # The quantile is negative, so the timeout is above the mean. For a threshold of 8 it is -5.6: with intervals of 20
-        # ms and a deviation of 1 ms, the timeout is 25.6 ms.
+        # The quantile is negative, so the timeout is above the mean. For a threshold of 8 it is -5.6: with intervals of
+        # 20 ms and a deviation of 1 ms, the timeout is 25.6 ms.
         return mean - deviation * NormalDist().inv_cdf(10.0**-self.threshold)
 
 

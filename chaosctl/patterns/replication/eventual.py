@@ -33,7 +33,7 @@ from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Interval,
     Mode,
     Options,
@@ -618,11 +618,11 @@ class EventualOptions(Options, frozen=True):
 EVENTUAL = Pattern(
     name="eventual",
     summary="Every node is writable, and replicas converge later, as in Dynamo",
-    roles=AlwaysAnswering({"replica": Replica, "handoff": Handoff}),
+    roles=AlwaysResponding({"replica": Replica, "handoff": Handoff}),
     roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),
     checks=("convergence", "hints-delivered", "discarded-for-good"),
-    price={"convergence-time": "with a write missing from some reads"},
+    cost_metrics={"convergence-time": "with a write missing from some reads"},
     options=EventualOptions,
     settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
     broken=Variants("chaosctl.patterns.replication.eventual_broken:BROKEN"),
@@ -643,7 +643,7 @@ EVENTUAL = Pattern(
     challenge=Challenge(
         "Make this AP store lose an acknowledged write.",
         "Isolate n1, and send n2 a write. Once it is acknowledged, write the same key at n1. Then heal the network.",
-        lambda played: any(line.is_harm for line in confirmed_writes(played)),
+        lambda played: any(line.is_anomaly for line in confirmed_writes(played)),
         moves=("isolate", "heal", "send"),
     ),
     client_card=confirmed_writes,

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, ClassVar, Literal, cast
 
 from chaosctl.node.challenge import Remedy
-from chaosctl.node.pattern import STANDBY_WORDS, AlwaysAnswering, Pattern, Timeout
+from chaosctl.node.pattern import STANDBY_WORDS, AlwaysResponding, Pattern, Timeout
 from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, Suspicion
 from chaosctl.patterns.replication.primary_backup import Entries, PrimaryBackupOptions, Server, View
 
@@ -105,12 +105,12 @@ class KeepsOldCopy(SuspectingServer):
 NO_PARTITION = Pattern(
     name="no-partition",
     summary="Primary and backup that treat a timeout as a crash: safe under crashes, but not partitions",
-    roles=AlwaysAnswering({"server": SuspectingServer}),
+    roles=AlwaysResponding({"server": SuspectingServer}),
     workloads=("key-value",),
     checks=("linearizable", "leader-in-the-end", "discarded-for-good"),
     failover_group=lambda placement: placement["server"][:2],
     target_words=STANDBY_WORDS,
-    price={"failover-time": "until a node became primary", "dual-leader-time": "with two primaries"},
+    cost_metrics={"failover-time": "until a node became primary", "dual-leader-time": "with two primaries"},
     options=NoPartitionOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

@@ -33,7 +33,7 @@ from chaosctl.node.pattern import (
     PROMOTION_FAULT,
     REQUEST_TIMEOUT_S,
     STANDBY_WORDS,
-    AlwaysAnswering,
+    AlwaysResponding,
     Duration,
     Interval,
     Mode,
@@ -232,9 +232,9 @@ class Server(Role["PrimaryBackupOptions"]):
         if not self.is_leading:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no backup, or another view")
 
-    async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
+    async def forward(self, request: Message, reply_type: type[MessageT]) -> MessageT:
         """Pass a request on to the primary, and return its answer. Raises RpcError if it fails or does not answer."""
-        return await self.rpc(self.newest_view.primary, request, self.timer("request_timeout"), answer)
+        return await self.rpc(self.newest_view.primary, request, self.timer("request_timeout"), reply_type)
 
     # Reads and writes wait alike. There are two methods so that a broken variant can skip only one.
 
@@ -471,12 +471,12 @@ class PrimaryBackupOptions(Options, frozen=True):
 PRIMARY_BACKUP = Pattern(
     name="primary-backup",
     summary="Two replicas that must both acknowledge. An administrator promotes the backup",
-    roles=AlwaysAnswering({"server": Server}),
+    roles=AlwaysResponding({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
     failover_group=lambda placement: placement["server"][:2],
     target_words=STANDBY_WORDS,
-    price={"failover-time": "until a node became primary"},
+    cost_metrics={"failover-time": "until a node became primary"},
     options=PrimaryBackupOptions,
     leader_event="became_leader",
     stepped_down_event="stepped_down",

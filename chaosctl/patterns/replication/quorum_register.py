@@ -33,7 +33,7 @@ from chaosctl.node.messages import Error, ErrorCode, Message
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Options,
     Pattern,
     RequestTimeout,
@@ -315,11 +315,11 @@ class RegisterOptions(Options, frozen=True):
 QUORUM_REGISTER = Pattern(
     name="quorum-register",
     summary="Registers with read and write quorums (ABD): consistent during a partition, without a leader",
-    roles=AlwaysAnswering({"replica": Replica}),
+    roles=AlwaysResponding({"replica": Replica}),
     workloads=("key-value",),
     checks=("linearizable",),
     tolerates=CRASH_RECOVERY,
-    price={"messages-per-operation": ""},
+    cost_metrics={"messages-per-operation": ""},
     options=RegisterOptions,
     broken=Variants("chaosctl.patterns.replication.quorum_register_broken:BROKEN"),
     quorum=majority,

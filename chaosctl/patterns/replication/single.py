@@ -2,7 +2,7 @@
 
 The first node has the data, and the other nodes forward requests to it. It answers after the data is on disk. This is
 true for reads too: otherwise a client could read a value that a crash then takes back. So the store is linearizable,
-whatever the network does. The price: while the first node is down or isolated, no client is served.
+whatever the network does. The cost: while the first node is down or isolated, no client is served.
 """
 
 from typing import Any
@@ -13,7 +13,7 @@ from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Options,
     Pattern,
     RequestTimeout,
@@ -91,9 +91,9 @@ class Server(Role[SingleOptions]):
         """Return whether another node has the data."""
         return self.node_id != self.nodes[0]
 
-    async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
+    async def forward(self, request: Message, reply_type: type[MessageT]) -> MessageT:
         """Pass a request on to the first node, and return its answer. Raises RpcError if it refuses or is silent."""
-        return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), answer)
+        return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), reply_type)
 
 
 # Broken variants: each overrides one step.
@@ -129,7 +129,7 @@ class ReadsUnsynced(Server):
 SINGLE = Pattern(
     name="single",
     summary="One node without replication, as a baseline",
-    roles=AlwaysAnswering({"server": Server}),
+    roles=AlwaysResponding({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable",),
     tolerates=CRASH_RECOVERY,

@@ -15,7 +15,7 @@ running, and must not commit any more.
 
 Apache RocketMQ, "Transactional Message", for the six steps; DTM's QueryPrepared for the fence, which RocketMQ leaves to
 its users. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it synced.
-A transfer is complete in the end, however long its consumer is away. The price: a consumer cannot refuse, and while
+A transfer is complete in the end, however long its consumer is away. The cost: a consumer cannot refuse, and while
 the broker is down, no request that needs two nodes succeeds.
 """
 
@@ -32,7 +32,7 @@ from chaosctl.node.messages import ErrorCode, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     BrokerKind,
     BrokerSync,
     Mode,
@@ -718,7 +718,7 @@ WALKTHROUGH = Walkthrough(
 MESSAGE_TRANSACTION = Pattern(
     name="message-transaction",
     summary="A broker hides a message until its transaction has committed, and checks back if no outcome arrives",
-    roles=AlwaysAnswering({"broker": Broker, "resource-manager": ResourceManager}),
+    roles=AlwaysResponding({"broker": Broker, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "atomic-commit",
@@ -742,7 +742,7 @@ MESSAGE_TRANSACTION = Pattern(
         Deliver: "the broker delivers the message",
     },
     target_words={"participant": "resource-manager"},
-    price={
+    cost_metrics={
         "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of audits saw a partial transfer",
     },

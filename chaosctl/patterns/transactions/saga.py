@@ -2,7 +2,7 @@
 
 Every step changes the accounts of one node, in a local transaction that commits at once. An orchestrator asks for one
 step after the other. If one fails, it asks for the compensations of the earlier steps, in reverse order. No row stays
-locked between the steps, and nothing is reserved. The price: other clients see, and can spend, what a step has done
+locked between the steps, and nothing is reserved. The cost: other clients see, and can spend, what a step has done
 before its saga ends, and a compensation may undo it again.
 
 The orchestrator saves all steps before the first step begins. After a crash, it sends the steps again, which is safe
@@ -27,7 +27,7 @@ from chaosctl.node.backoff import Backoff
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
-    AlwaysAnswering,
+    AlwaysResponding,
     Pattern,
     Placement,
     Retry,
@@ -423,7 +423,7 @@ WALKTHROUGH = Walkthrough(
 SAGA = Pattern(
     name="saga",
     summary="Steps that commit one by one. If one fails, the earlier ones are compensated",
-    roles=AlwaysAnswering({"orchestrator": Orchestrator, "resource-manager": ResourceManager}),
+    roles=AlwaysResponding({"orchestrator": Orchestrator, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "eventual-atomicity",
@@ -437,7 +437,7 @@ SAGA = Pattern(
     ),
     walkthrough=WALKTHROUGH,
     target_words={"coordinator": "orchestrator", "participant": "resource-manager"},
-    price={
+    cost_metrics={
         "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of audits saw a partial transfer",
     },

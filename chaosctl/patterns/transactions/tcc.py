@@ -28,7 +28,7 @@ transfer of 5 has the legs `{"a0": -5, "a1": 5}`.
 P. Helland, "Life beyond Distributed Transactions" (2007), section 5, for tentative operations; G. Pardon, C. Pautasso,
 "Atomic Distributed Transactions: a RESTful Design" (2014), for the protocol; Seata's tcc_fence_log and DTM's barrier
 for the fence. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
-synced. Transactions stay atomic whatever happens. The price: while the manager is down, what was reserved stays
+synced. Transactions stay atomic whatever happens. The cost: while the manager is down, what was reserved stays
 reserved, and participants keep their fences for ever.
 """
 
@@ -45,7 +45,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
-    AlwaysAnswering,
+    AlwaysResponding,
     Pattern,
     Placement,
     Retry,
@@ -521,7 +521,7 @@ WALKTHROUGH = Walkthrough(
 TCC = Pattern(
     name="tcc",
     summary="Try, Confirm, Cancel: nodes reserve money instead of locking rows",
-    roles=AlwaysAnswering({"transaction-manager": TransactionManager, "resource-manager": ResourceManager}),
+    roles=AlwaysResponding({"transaction-manager": TransactionManager, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "atomic-commit",
@@ -546,7 +546,7 @@ TCC = Pattern(
         EmptyRollback: "has nothing to release, and fences a late Try",
     },
     target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
-    price={"in-doubt-time": "with money reserved, but no row locked"},
+    cost_metrics={"in-doubt-time": "with money reserved, but no row locked"},
     vulnerable_step=VulnerableStep(
         event="prepared", metric="in-doubt-time", coordinator="transaction-manager", left_by=("receive",)
     ),

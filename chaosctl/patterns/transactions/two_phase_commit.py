@@ -45,7 +45,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.messages import Error, Message, RpcError, TimerSetting
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
-    AlwaysAnswering,
+    AlwaysResponding,
     Pattern,
     Placement,
     Retry,
@@ -750,7 +750,7 @@ WALKTHROUGH = Walkthrough(
 TWO_PHASE_COMMIT = Pattern(
     name="two-phase-commit",
     summary="Two-phase commit (XA) with presumed abort: a transaction manager and accounts on several nodes",
-    roles=AlwaysAnswering({"transaction-manager": TransactionManager, "resource-manager": ResourceManager}),
+    roles=AlwaysResponding({"transaction-manager": TransactionManager, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
         "atomic-commit",
@@ -775,7 +775,7 @@ TWO_PHASE_COMMIT = Pattern(
         Aborted: "rolls back, and releases its locks",
     },
     target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
-    price={"in-doubt-time": "with rows locked in doubt"},
+    cost_metrics={"in-doubt-time": "with rows locked in doubt"},
     vulnerable_step=VulnerableStep(
         event="prepared", metric="in-doubt-time", coordinator="transaction-manager", left_by=("receive",)
     ),

@@ -6,7 +6,7 @@ this log, in order, and then answers from its copy. So it misses nothing that ha
 
 P. Bernstein, V. Hadzilacos, N. Goodman, "Concurrency Control and Recovery in Database Systems" (1987), section 8.2, for
 the primary copy. Messages may be lost, late, doubled or out of order, and a node comes back from a crash with what it
-synced. Transactions are strict serializable. The price: nodes that cannot reach the first one serve no client. The log
+synced. Transactions are strict serializable. The cost: nodes that cannot reach the first one serve no client. The log
 is never truncated, and a node that restarts fetches all of it.
 """
 
@@ -19,7 +19,7 @@ from chaosctl.node.messages import Message, Request
 from chaosctl.node.pattern import (
     CRASH_RECOVERY,
     REQUEST_TIMEOUT_S,
-    AlwaysAnswering,
+    AlwaysResponding,
     Options,
     Pattern,
     RequestTimeout,
@@ -263,7 +263,7 @@ class StaleCopy(TxnStore):
 TXN_STORE = Pattern(
     name="txn-store",
     summary="Transactions on one node. Replicas on the other nodes catch up before each read",
-    roles=AlwaysAnswering({"store": TxnStore}),
+    roles=AlwaysResponding({"store": TxnStore}),
     workloads=("txn-list-append", "txn-rw-register"),
     checks=("strict-serializable", "snapshot-isolation", "read-committed"),
     options=TxnStoreOptions,

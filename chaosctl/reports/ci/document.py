@@ -19,11 +19,11 @@ from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import PhaseName, Phases
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
-from chaosctl.analysis.metrics.unserved import UnservedReason
+from chaosctl.analysis.metrics.failed_requests import FailureReason
 from chaosctl.faults.row import FaultRow, encode_fault
-from chaosctl.reports.details.harms import failed_checks
+from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.details.failed_requests import reasons_by_phase
 from chaosctl.reports.details.tables import threshold_name
-from chaosctl.reports.details.unserved import reasons_by_phase
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.support.text import printable
 
@@ -114,7 +114,7 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     leaders: list[LeaderTerm]
     availability: list[Window]
     """For each equal part of the run, the availability: a share of operations, or without a rate of their time."""
-    unserved: dict[PhaseName, list[UnservedReason]]
+    unserved: dict[PhaseName, list[FailureReason]]
     """Why availability is short in the phases "all" and "faults", the most costly reason first."""
 
 

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from chaosctl.analysis.history.files.origin import distinct_name
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports.details import tables, unserved
+from chaosctl.reports.details import failed_requests, tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.searches import baseline_text
@@ -157,9 +157,9 @@ def _metric_blocks(run: StoredRun) -> list[str]:
 
 
 def _unserved_blocks(run: StoredRun) -> Iterator[str]:
-    for title, rows in unserved.unserved_tables(run):
+    for title, rows in failed_requests.failed_requests_tables(run):
         yield f"### {escape(title)}"
-        yield table([unserved.HEADINGS, *rows], (RIGHT, RIGHT, LEFT))
+        yield table([failed_requests.HEADINGS, *rows], (RIGHT, RIGHT, LEFT))
 
 
 def _evidence_blocks(run: StoredRun) -> list[str]:

@@ -1,1 +1,1 @@
-"""What stands behind the answers: the harm with its evidence and logs, the tables, and what the run has left out."""
+"""What stands behind the answers: anomalies with their evidence and logs, the tables, and what the run has left out."""

@@ -1,7 +1,7 @@
 """Tells which faults have caused the failure of a run, and which only came before it.
 
-`harms.py` finds the *suspects* of each damage by their time. But time proves no cause: a crash may hit a transfer that
-a bug would have lost anyway. So a suspect is the cause only if the evidence leads to it, and to no other fault:
+`anomalies.py` finds the *suspects* of each damage by their time. But time proves no cause: a crash may hit a transfer
+that a bug would have lost anyway. So a suspect is the cause only if the evidence leads to it, and to no other fault:
 
     n2 commits, crashes, and commits again                the crash is the cause
     n2 rejects a transfer, crashes, and gets the retry    the crash only came before, because the retry made up for it
@@ -24,7 +24,7 @@ from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import are_one_cause, faults_between
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.partition import Partition
-from chaosctl.reports.details.harms import BlamedFaults, cause_of_check, distinct_causes, failed_checks
+from chaosctl.reports.details.anomalies import BlamedFaults, cause_of_check, distinct_causes, failed_checks
 from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check
 from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
@@ -54,8 +54,8 @@ def _find_blame(run: StoredRun) -> Blame:
     checks = failed_checks(run)
     causes: list[FaultPeriod] = []
     before: list[FaultPeriod] = []
-    for harm, suspects in distinct_causes(run):
-        finding = _finding_behind(run, suspects, checks[harm.check])
+    for anomaly, suspects in distinct_causes(run):
+        finding = _finding_behind(run, suspects, checks[anomaly.check])
         if _are_cause(recording, suspects.faults, finding):
             causes += suspects.faults
         before += suspects.faults

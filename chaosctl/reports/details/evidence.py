@@ -23,8 +23,8 @@ from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Verd
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
+from chaosctl.reports.details.anomalies import distinct_causes, failed_checks
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.harms import distinct_causes, failed_checks
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
 from chaosctl.reports.sequence.words import request_words
@@ -70,7 +70,7 @@ def explain_checks(run: StoredRun) -> list[Explanation]:
     checks = run.verdict.checks if run.verdict is not None else {}
     undecided = [name for name, check in checks.items() if check.result not in ("pass", "fail")]
     failures = [_explain(run, name, check) for name, check in failed_checks(run).items()]
-    return [*failures, *_explain_harms(run), *(_explain(run, name, checks[name]) for name in undecided)]
+    return [*failures, *_explain_anomalies(run), *(_explain(run, name, checks[name]) for name in undecided)]
 
 
 def fact_texts(facts: list[Evidence]) -> Iterator[str]:
@@ -84,7 +84,7 @@ def fact_texts(facts: list[Evidence]) -> Iterator[str]:
         yield join_nonempty("  ", time, printable(fact.untimed_text or fact.text))
 
 
-def _explain_harms(run: StoredRun) -> list[Explanation]:
+def _explain_anomalies(run: StoredRun) -> list[Explanation]:
     """Return an extra explanation for each cause of lost writes or stale reads, if the run has several causes.
 
     A check cites only one example. If a crash and a later partition have both lost writes, that example would show
@@ -94,8 +94,9 @@ def _explain_harms(run: StoredRun) -> list[Explanation]:
     if len(causes) < 2:
         return []
     explanations = []
-    for harm, cause in causes:
-        # A miss is an acknowledged write, and a later read that lacks it. Other harm is explained by its own check.
+    for anomaly, cause in causes:
+        # A miss is an acknowledged write, and a later read that lacks it. Any other anomaly is explained by its own
+        # check.
         if cause.miss is None:
             continue
         write, read = cause.miss.write, cause.miss.read
@@ -108,9 +109,9 @@ def _explain_harms(run: StoredRun) -> list[Explanation]:
             ("fault", _list_faults(cause.faults, run)),
         ]
         command = _transcript_command(run, write.invoked.time, read.ended_ns)
-        why = printable(f"In total, {harm.text}. This is the first case after the fault below.")
+        why = printable(f"In total, {anomaly.text}. This is the first case after the fault below.")
         explanations.append(
-            Explanation(str(harm.counted_as), Verdict.FAIL, why, rows, command, CheckResult(Verdict.FAIL))
+            Explanation(str(anomaly.counted_as), Verdict.FAIL, why, rows, command, CheckResult(Verdict.FAIL))
         )
     return explanations
 

@@ -15,7 +15,7 @@ from chaosctl.analysis.verdict.blame import (
     first_exit_ns,
     last_fault_before,
 )
-from chaosctl.reports.details.harms import BlamedFaults, distinct_causes, failed_checks
+from chaosctl.reports.details.anomalies import BlamedFaults, distinct_causes, failed_checks
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS
@@ -41,7 +41,7 @@ def log_windows_of(run: StoredRun) -> list[LogWindow]:
     """Return a window for each cause of a failure."""
     if run.verdict is None or run.verdict.verdict != "fail" or not has_timed_logs(run):
         return []
-    windows = [_window_of_check(run, harm.check, cause) for harm, cause in distinct_causes(run)[:MAX_CAUSES]]
+    windows = [_window_of_check(run, anomaly.check, cause) for anomaly, cause in distinct_causes(run)[:MAX_CAUSES]]
     return windows or [_window_of_threshold(run.recording)]
 
 

@@ -1,6 +1,6 @@
 """The sentence that tells how many acknowledged writes a run has lost.
 
-A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst harm:
+A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst anomaly:
 
     At least 19 acknowledged writes are lost. n1 acknowledged the first of them during isolate-n1.
 """

@@ -24,7 +24,7 @@ DISTURBED_RISE = 20
 MIN_RISE_NS = 10 * NS_PER_MS
 """The median must also rise by this much, because a smaller rise may be the noise of the machine."""
 
-MIN_ANSWERS = 10
+MIN_RESPONSES = 10
 """A median of fewer answers says too little."""
 
 LAST_SHARE = 0.2
@@ -37,19 +37,19 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
         return
     rise = DISTURBED_RISE if is_disturbed else LASTING_RISE
     demand = demand_of(recording)
-    answers = [call for call in demand.calls if call.is_answered]
+    answers = [call for call in demand.calls if call.has_result]
     for node in ("", *recording.info.nodes):  # "" stands for the whole system.
         calls = [call for call in answers if not node or call.node == node]
         before = [call for call in calls if demand.phases.phase_at(call.due_ns) == BEFORE]
         after = [call for call in calls if demand.phases.phase_at(call.due_ns) == AFTER]
-        if min(len(before), len(after)) < MIN_ANSWERS:
+        if min(len(before), len(after)) < MIN_RESPONSES:
             continue
         usual_ns = _median_ns(before)
         slow_ns = max(rise * usual_ns, usual_ns + MIN_RISE_NS)
-        last_count = max(MIN_ANSWERS, int(LAST_SHARE * len(after)))
+        last_count = max(MIN_RESPONSES, int(LAST_SHARE * len(after)))
         last = after[-last_count:]
         # The very last answers must be slow too. Otherwise the system has recovered, though late.
-        if min(_median_ns(last), _median_ns(last[-MIN_ANSWERS:])) >= slow_ns:
+        if min(_median_ns(last), _median_ns(last[-MIN_RESPONSES:])) >= slow_ns:
             end = format_rounded(_median_ns(last) / NS_PER_MS, "ms")
             usual = format_rounded(usual_ns / NS_PER_MS, "ms")
             where = f" at {node}" if node else ""

@@ -172,7 +172,7 @@ def _main_metrics(run: StoredRun) -> list[str]:
     if run.verdict is not None:
         by_importance += [threshold.metric for threshold in run.verdict.thresholds]
     by_importance += [
-        *run.recording.info.contract.price,
+        *run.recording.info.contract.cost_metrics,
         *run.experiment.highlight,
         *DEFAULT_METRICS,
         *_metrics_in_registry_order(metrics),

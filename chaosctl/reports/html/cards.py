@@ -15,8 +15,8 @@ from chaosctl.analysis.history.files.findings import Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.metrics import measures_damage
+from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.harms import found_harms
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.answers import CONSISTENCY, DOWNTIME, FAULT
 from chaosctl.reports.summary.rows import SummaryRow
@@ -40,7 +40,7 @@ class AnswerCard(NamedTuple):
 def cards_of(summary: Summary) -> list[AnswerCard]:
     """Return the cards for consistency, downtime and availability."""
     run = summary.run
-    is_damaged = any(harm.damage for harm in found_harms(run))
+    is_damaged = any(anomaly.damage for anomaly in found_anomalies(run))
     availability = overall_value(run, AVAILABILITY)
     has_failed_requests = availability is not None and availability.value is not None and availability.value < 1
     cards = [
@@ -55,7 +55,7 @@ def cards_of(summary: Summary) -> list[AnswerCard]:
 def further_rows(summary: Summary) -> list[tuple[SummaryRow, Tone]]:
     """Return the rows below the cards: the faults behind a failure, missed thresholds, and the cost of the design."""
     run = summary.run
-    always_shown = {*run.recording.info.contract.price, *run.experiment.highlight}
+    always_shown = {*run.recording.info.contract.cost_metrics, *run.experiment.highlight}
     fault_count = len(Phases.of(run.recording).faults)
     rows = [] if fault_count or summary.fault else [SummaryRow(FAULT, "none was injected")]
     for row in dict.fromkeys(summary.rows):

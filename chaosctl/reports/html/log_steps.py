@@ -108,7 +108,7 @@ class _Steps:
         index, words = call.invoked.index, answer_words(call)
         if reply := self._accepted_reply(call):
             sender, sent_ns = reply.sender, reply.row.time
-        elif completion.is_answer:
+        elif completion.is_result:
             sender, sent_ns = call.node, completion.time
         else:
             return Note(time_ns=completion.time, lifelines=(CLIENT,), text=words, operation=index)

@@ -21,10 +21,10 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
-from chaosctl.reports.details import tables, unserved
+from chaosctl.reports.details import failed_requests, tables
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import explain_checks
-from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.html import cards, cycle, lanes, plots, tracks
 from chaosctl.reports.html.plots import Scale
@@ -121,7 +121,7 @@ def _run_page(run: StoredRun) -> str:
         headings=step_headings(run.recording),
         time_text=time_text,
         tables=tables,
-        unserved=unserved,
+        failed_requests=failed_requests,
         symbols=UNICODE,
         scale=scale,
         cards=cards.cards_of(summary),

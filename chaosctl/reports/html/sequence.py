@@ -3,9 +3,9 @@
 A page has up to two diagrams. The *first diagram* has a few chosen steps, and a terminal shows it too. The *log*
 (log.py) has all steps, and the reader picks parts of it. page.js gets each as the JSON of a `_PageDiagram`.
 
-Both diagrams have rows of the kind "fold". In the first diagram, a fold is a `_PageRow` that holds the steps between two
-chosen ones, `folded` until the reader opens it. Steps that do not fit the page at all, in a long fold or in the log,
-become a `_MissingRows`, which only names the command that prints them.
+Both diagrams have rows of the kind "fold". In the first diagram, a fold is a `_PageRow` that holds the steps between
+two chosen ones, `folded` until the reader opens it. Steps that do not fit the page at all, in a long fold or in the
+log, become a `_MissingRows`, which only names the command that prints them.
 """
 
 import base64

@@ -20,8 +20,8 @@ from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
+from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
 from chaosctl.reports.timeline.by_fault import FaultTimeline
@@ -153,15 +153,17 @@ def _leader_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:
 
 def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
     """Yield a tick for each case of damage. If their times are unknown, mark when the check saw the damage."""
-    for harm in found_harms(run)[:MAX_DAMAGE_TRACKS]:
+    for anomaly in found_anomalies(run)[:MAX_DAMAGE_TRACKS]:
         episodes = []
-        if harm.damage and harm.damage.times_ns:
-            by_x = {round(scale.x(time_ns)): time_ns for time_ns in harm.damage.times_ns}
+        if anomaly.damage and anomaly.damage.times_ns:
+            by_x = {round(scale.x(time_ns)): time_ns for time_ns in anomaly.damage.times_ns}
             episodes = [_Episode(time_ns, time_ns) for time_ns in by_x.values()]
-        elif harm.check and (seen_ns := damage_seen_ns(failed_checks(run)[harm.check], run.recording)) is not None:
+        elif (
+            anomaly.check and (seen_ns := damage_seen_ns(failed_checks(run)[anomaly.check], run.recording)) is not None
+        ):
             episodes = [_Episode(seen_ns, seen_ns, [f"detected at {time_text(seen_ns)}"])]
         bars = _labelled_bars(episodes, scale)
-        yield Track("damage", printable(harm.text), bars, is_of_lost_writes=harm.counted_as == "lost-writes")
+        yield Track("damage", printable(anomaly.text), bars, is_of_lost_writes=anomaly.counted_as == "lost-writes")
 
 
 def _outage_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:

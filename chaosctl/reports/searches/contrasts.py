@@ -38,8 +38,8 @@ SMALL_VALUES = {"s": 0.1, "ms": 10}
 is infinitely longer, but no news.
 """
 
-MIN_PRICE = 0.3
-"""The smallest `_size` at which a disadvantage counts as the price of an advantage."""
+MIN_COST = 0.3
+"""The smallest `_size` at which a disadvantage counts as the cost of an advantage."""
 
 
 class ComparedVariant(NamedTuple):
@@ -129,13 +129,13 @@ def counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
     In order of preference, we choose:
 
     1. the opposite result for the same metric, in another setting or phase;
-    2. the price that the winner pays in another metric, above all in lost writes;
+    2. the cost that the winner pays in another metric, above all in lost writes;
     3. the same metric in the setting where the variants are closest;
     4. a difference in another metric: availability if it differs, and otherwise the largest.
     """
     highlight = document["highlight"]
     topic = LATENCIES if first.metric_name in LATENCIES else {first.metric_name}
-    other_settings, other_metrics, prices = [], [], []
+    other_settings, other_metrics, costs = [], [], []
     for other in _between_same_variants(first, document):
         if other.metric_name in topic:
             if other.higher.label_part == first.lower.label_part:
@@ -144,11 +144,11 @@ def counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
                 other_settings.append(other)
         elif other.setting == first.setting:
             other_metrics.append(other)
-            if is_trade_off(first, other) and _size(other, highlight) >= MIN_PRICE:
-                prices.append(other)
+            if is_trade_off(first, other) and _size(other, highlight) >= MIN_COST:
+                costs.append(other)
 
-    if prices:
-        return first_about("lost-writes", prices) or prices[0]
+    if costs:
+        return first_about("lost-writes", costs) or costs[0]
     if other_settings:
         return other_settings[-1]  # The smallest difference comes last.
     if other_metrics:

@@ -8,9 +8,9 @@
     metrics           min       p5   median      p95      max
     availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
 
-Seeds that did not pass are listed above the metrics, grouped by their reason. A seed has the verdict "error" if an error ended its
-run, and has "died" if it crashed the worker process that ran it. `explore` shows no metrics, because each of its
-runs has other faults. `document["swarm"]` is true if the document comes from `explore`.
+Seeds that did not pass are listed above the metrics, grouped by their reason. A seed has the verdict "error" if an
+error ended its run, and has "died" if it crashed the worker process that ran it. `explore` shows no metrics, because
+each of its runs has other faults. `document["swarm"]` is true if the document comes from `explore`.
 
 Metrics are keyed by name, phase and slice: "availability/faults/majority" is the availability during faults on the
 majority side of a partition. The phase "all" is the whole run.

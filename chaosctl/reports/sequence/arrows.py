@@ -138,7 +138,7 @@ class Arrows:
             has_arrived = reply.delivered_ns is not None and reply.delivered_ns <= completion.time
             if has_arrived and reply.sender not in completion.refused_by:
                 return reply.sender
-        return call.node if completion.is_answer else None
+        return call.node if completion.is_result else None
 
     def _client_at(self, node: str) -> str:
         return FAR_CLIENT if node in self._far_side else CLIENT

@@ -65,7 +65,7 @@ def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> I
     # Refused transactions come last, because a refusal that happened by chance would hide how the protocol works. In a
     # script, a refusal is intended, so the order stays.
     if not info.load.is_scripted:
-        refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.is_answered}
+        refused = {thread for thread, call in excerpt.calls.items() if call.outcome == "fail" and call.has_result}
         others.sort(key=lambda action: action.thread in refused)
     yield from others
 

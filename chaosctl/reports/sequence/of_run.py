@@ -22,7 +22,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
-from chaosctl.reports.details.harms import failed_checks
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiagram
 from chaosctl.reports.sequence.diagram import FAR_CLIENT, Diagram, Lifeline, Wall

@@ -1,6 +1,6 @@
 """Chooses the operations that show how a service failed, where the evidence of its check does not.
 
-A check stops at the first wrong answer, but a report begins with the worst harm. So if writes are lost, the diagram
+A check stops at the first wrong answer, but a report begins with the worst anomaly. So if writes are lost, the diagram
 shows a lost write, and the read that missed it.
 
 A node that never serves again gives no wrong answer that a check could cite. The diagram then shows the last operation

@@ -5,11 +5,12 @@
       downtime     0.22 s for the majority
                    1.00 s for the clients of n2
 
-A *harm* is what clients suffered, such as lost writes. It is *forbidden* if a check has failed for it, and `harm.check`
-then names that check. Otherwise it is *tolerated*: only a metric has counted it, and `harm.counted_as` names that one.
+An *anomaly* is what clients suffered, such as lost writes. It is *forbidden* if a check has failed for it, and
+`anomaly.check` then names that check. Otherwise it is *tolerated*: only a metric has counted it, and
+`anomaly.counted_as` names that one.
 
-An answer claims only what was checked. `details/harms.py` defines the harm and its faults, and `metrics/outages.py` the
-downtime. This module only puts them into rows.
+An answer claims only what was checked. `details/anomalies.py` defines the anomaly and its faults, and
+`metrics/outages.py` the downtime. This module only puts them into rows.
 """
 
 from collections import Counter
@@ -26,16 +27,16 @@ from chaosctl.analysis.history.steps import fatal_last_restart
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.experiment.model import SIDES
 from chaosctl.faults.wording import NO_ROLES
-from chaosctl.reports.details.blame import Blame, blame_of
-from chaosctl.reports.details.harms import (
-    FoundHarm,
+from chaosctl.reports.details.anomalies import (
+    FoundAnomaly,
     causes_of_metric,
     failed_checks,
-    found_harms,
+    found_anomalies,
     is_about_consistency,
     may_hide_loss,
-    ruled_out_harms,
+    ruled_out_anomalies,
 )
+from chaosctl.reports.details.blame import Blame, blame_of
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.rows import SummaryRow, row_of, threshold_on, thresholds_of
 from chaosctl.reports.timeline.facts import roles_at
@@ -56,26 +57,28 @@ MAX_NAMED_FAULTS = 12
 NO_PROVEN_CAUSE = "preceded it; cause not proven"
 
 
-# Harm.
+# Anomalies.
 
 
-def harm_rows(run: StoredRun) -> list[SummaryRow]:
-    """Return the harm that the run has found, each kind followed by its faults, or else the harm that it rules out."""
+def anomaly_rows(run: StoredRun) -> list[SummaryRow]:
+    """Return the anomalies that the run has found, each followed by its faults, or else those that it rules out."""
     results = [check.result for check in _checks(run) if is_about_consistency(check)]
     is_proven = Verdict.worst(results) is Verdict.PASS and run.recording.complete
-    harms = found_harms(run)
+    anomalies = found_anomalies(run)
 
     rows = []
-    for harm in harms:
-        if not harm.check:
-            rows.append(SummaryRow(CONSISTENCY, printable(harm.text), _why_tolerated(run, harm, is_proven=is_proven)))
-    if forbidden := [harm for harm in harms if harm.check]:
-        return _above_last_faults(_forbidden_harm_rows(run, forbidden), rows + _overlap_of_leaders(run))
+    for anomaly in anomalies:
+        if not anomaly.check:
+            rows.append(
+                SummaryRow(CONSISTENCY, printable(anomaly.text), _why_tolerated(run, anomaly, is_proven=is_proven))
+            )
+    if forbidden := [anomaly for anomaly in anomalies if anomaly.check]:
+        return _above_last_faults(_forbidden_anomaly_rows(run, forbidden), rows + _overlap_of_leaders(run))
 
     if may_hide_loss(run):
         rows.append(SummaryRow(CONSISTENCY, "writes may be lost", "later writes would mask it"))
     if is_proven:
-        rows += _ruled_out_rows(run, has_harm=bool(harms), has_checks=bool(results))
+        rows += _ruled_out_rows(run, has_anomaly=bool(anomalies), has_checks=bool(results))
     else:
         result = Verdict.UNKNOWN if Verdict.UNKNOWN in results else ""
         rows.append(SummaryRow(CONSISTENCY, "not proven", _tally(run), result))
@@ -88,17 +91,17 @@ def _above_last_faults(rows: list[SummaryRow], further: list[SummaryRow]) -> lis
     return [*rows[:end], *further, *rows[end:]]
 
 
-def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[SummaryRow]:
-    """Return a row for each harm. Harms with the same causes stand together above them, and other faults follow."""
+def _forbidden_anomaly_rows(run: StoredRun, anomalies: list[FoundAnomaly]) -> list[SummaryRow]:
+    """Return a row for each anomaly. Those with the same causes stand together above them, and other faults follow."""
     blame = blame_of(run)
     texts_by_faults: dict[tuple[SummaryRow, ...], list[str]] = {}
-    for harm in harms:
-        suspects = [fault for cause in harm.causes for fault in cause.faults]
+    for anomaly in anomalies:
+        suspects = [fault for cause in anomaly.causes for fault in cause.faults]
         fault_rows = tuple(_fault_rows(run.recording, Blame(tuple(each for each in blame.causes if each in suspects))))
-        texts_by_faults.setdefault(fault_rows, []).append(printable(harm.text))
+        texts_by_faults.setdefault(fault_rows, []).append(printable(anomaly.text))
 
     rows = []
-    # Harms without a known cause come last, because they would seem to share the cause of a harm below them.
+    # Anomalies without a known cause come last, because they would seem to share the cause of an anomaly below them.
     for fault_rows, texts in sorted(texts_by_faults.items(), key=lambda item: not item[0]):
         rows += [SummaryRow(CONSISTENCY, text, result=Verdict.FAIL) for text in texts]
         rows += fault_rows
@@ -108,39 +111,40 @@ def _forbidden_harm_rows(run: StoredRun, harms: list[FoundHarm]) -> list[Summary
     return rows + _fault_rows(run.recording, Blame(earlier=blame.earlier))
 
 
-def _why_tolerated(run: StoredRun, harm: FoundHarm, *, is_proven: bool) -> str:
-    """Return the remark on harm that was counted but failed no check, such as "allowed by design".
+def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly, *, is_proven: bool) -> str:
+    """Return the remark on an anomaly that was counted but failed no check, such as "allowed by design".
 
-    Return "" if a threshold or a check on this harm has not passed, because the harm may then be forbidden after all.
+    Return "" if a threshold or a check on this anomaly has not passed, because the anomaly may then be forbidden after
+    all.
     """
-    if any(each.metric == harm.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
+    if any(each.metric == anomaly.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
         return ""
     info = run.recording.info
     has_known_design = info.subject_kind == "pattern" or bool(info.contract.promises)
     if is_proven and has_known_design and not run.experiment.system.broken:
         return "allowed by design"
     for check in _checks(run):
-        if check.result is not Verdict.PASS and check.harm and harm.counted_as in check.harm.counted_as:
+        if check.result is not Verdict.PASS and check.anomaly and anomaly.counted_as in check.anomaly.counted_as:
             return ""
-        if any(harm.counted_as in damage.counted_as for damage in check.damage):
+        if any(anomaly.counted_as in damage.counted_as for damage in check.damage):
             return ""  # The check has failed for a part of this count.
     return "no check failed on it"
 
 
-def _ruled_out_rows(run: StoredRun, *, has_harm: bool, has_checks: bool) -> list[SummaryRow]:
+def _ruled_out_rows(run: StoredRun, *, has_anomaly: bool, has_checks: bool) -> list[SummaryRow]:
     """Return the row that says what the checks have proven, such as "no write lost, no stale read"."""
-    phrases = ruled_out_harms(run)[:MAX_RULED_OUT]
+    phrases = ruled_out_anomalies(run)[:MAX_RULED_OUT]
     if phrases:
         return [SummaryRow(CONSISTENCY, printable(", ".join(phrases)), _tally(run))]
-    if has_harm:
-        return []  # "no violation" would seem to deny the tolerated harm in the row above.
+    if has_anomaly:
+        return []  # "no violation" would seem to deny the tolerated anomaly in the row above.
     return [SummaryRow(CONSISTENCY, "no violation" if has_checks else "not checked", _tally(run))]
 
 
 def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
     """Return a row that says for how long two nodes claimed to lead, or that they never did.
 
-    A pattern that stores data gets no such row, because the checks of its data tell whether an overlap did any harm.
+    A pattern that stores data gets no such row, because the checks of its data tell whether an overlap did any damage.
     """
     info = run.recording.info
     overlap = overall_value(run, "dual-leader-time")
@@ -212,7 +216,7 @@ def _why_not_measured(run: StoredRun) -> str:
 # Faults.
 
 
-def fault_rows_without_harm(run: StoredRun) -> list[SummaryRow]:
+def fault_rows_without_anomaly(run: StoredRun) -> list[SummaryRow]:
     """Return the faults behind a run that has failed although its data is whole: it stopped, or missed a threshold."""
     recording = run.recording
     if restart := fatal_last_restart(recording):
@@ -265,7 +269,7 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
     """Return the faults that may have made the run miss its first failed threshold.
 
     If the threshold names a fault, we return that fault. For downtime, lost writes and stale reads, we return the
-    faults behind the longest outage or the harm. For other metrics, any fault of the run may be the cause.
+    faults behind the longest outage or the anomaly. For other metrics, any fault of the run may be the cause.
     """
     faults = Phases.of(run.recording).faults
     missed = next((each for each in thresholds_of(run) if each.result == Verdict.FAIL), None)

@@ -1,6 +1,6 @@
 """Tests a promise that changes the checks, such as "eventual", against a failed run.
 
-The recording must pass the changed checks, and must show only the harm that the promise allows.
+The recording must pass the changed checks, and must show only the anomaly that the promise allows.
 """
 
 from dataclasses import replace as replace_recording
@@ -35,7 +35,7 @@ def passes_with(promise: str, recording: Recording, verdict: VerdictDocument) ->
     if not failed or not failed.issubset(removed_checks) or has_missed_threshold:
         return False
     has_undecided_checks = any(check.result != "pass" for name, check in verdict.checks.items() if name not in failed)
-    if has_undecided_checks or not _describes_all_harm(promise, recording):
+    if has_undecided_checks or not _describes_all_anomaly(promise, recording):
         return False
     contract = replace(info.contract, promises=promises)
     weaker = replace_recording(recording, info=replace(info, contract=contract))
@@ -48,8 +48,8 @@ def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
     return {*promised_checks(recording.info.workload, promises), *of_election, *of_majority}
 
 
-def _describes_all_harm(promise: str, recording: Recording) -> bool:
-    """Return whether the run shows only the harm that the promise allows.
+def _describes_all_anomaly(promise: str, recording: Recording) -> bool:
+    """Return whether the run shows only the anomaly that the promise allows.
 
     Judging the run again is not enough. A promise that simply removes the failed check would always pass that test.
     """

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports.details.harms import data_comparison, failed_checks
+from chaosctl.reports.details.anomalies import data_comparison, failed_checks
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 

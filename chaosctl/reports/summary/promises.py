@@ -4,7 +4,7 @@ A service may guarantee less than chaosctl assumes. The user declares this with 
 
     If reads may be stale for a while, write promise = "eventual" in [expect].
 
-Wrong advice does harm here, because a user who follows it hides a bug. So we first test a promise against the
+Wrong advice is dangerous here, because a user who follows it hides a bug. So we first test a promise against the
 recording. A promise either excuses crashes (crash_promises.py), or changes the checks (check_promises.py).
 """
 

@@ -17,10 +17,10 @@ from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
 from chaosctl.faults.wording import name_nodes
+from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.file_calls import file_call_sentences
-from chaosctl.reports.details.harms import failed_checks, found_harms
 from chaosctl.reports.details.loss_sentence import loss_sentence
-from chaosctl.reports.details.refusals import refusals_note, undeclared_status_hints
+from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
@@ -64,7 +64,8 @@ def reasons_of(run: StoredRun, *, names_checks: bool = True) -> Iterator[str]:
     if failed:
         yield from file_call_sentences(run)
         yield from power_cut_sentences(run)
-    if not any(harm.check for harm in found_harms(run)):  # Below a finding, it would seem to explain the damage.
+    # Below a finding, it would seem to explain the damage.
+    if not any(anomaly.check for anomaly in found_anomalies(run)):
         yield from why_no_failover(run.recording)
     if not failed:  # They would distract from the incident of a failed check, and the list of facts has them too.
         yield from _failed_handovers(run.recording)
@@ -101,10 +102,10 @@ def remarks_of(run: StoredRun) -> Iterator[str]:
     """Yield what is worth knowing, but changes no answer."""
     if clients := CLIENT_KINDS.get(run.recording.info.load.client_kind):
         yield f"The load came from {clients}."
-    yield refusals_note(run.recording)
+    yield rejections_note(run.recording)
     if run.verdict and run.verdict.verdict == "pass" and "leader-steps-down" in run.verdict.checks:
         is_limited = any(threshold.metric == "dual-leader-time" for threshold in run.verdict.thresholds)
-        # This is only a remark, because only the user knows whether two leaders do harm in this system.
+        # This is only a remark, because only the user knows whether two leaders do damage in this system.
         if overlaps_of(run.recording) and not is_limited:
             yield "Two nodes claimed to be leader for a while. To forbid that, set a threshold on dual-leader-time."
 
@@ -179,7 +180,9 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
         check = verdict.checks[failed[0]]
-        is_loss_forbidden = any(harm.check and harm.counted_as == "lost-writes" for harm in found_harms(run))
+        is_loss_forbidden = any(
+            anomaly.check and anomaly.counted_as == "lost-writes" for anomaly in found_anomalies(run)
+        )
         loss = loss_sentence(run, check) if is_loss_forbidden else ""
         if loss:
             yield loss

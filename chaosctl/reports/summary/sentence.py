@@ -22,8 +22,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES
+from chaosctl.reports.details.anomalies import FoundAnomaly, failed_checks, found_anomalies
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.harms import FoundHarm, failed_checks, found_harms
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.words import point_words
@@ -48,10 +48,10 @@ def sentence_of(run: StoredRun, failure_diagram: Diagram | None) -> str:
 def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
     recording = run.recording
     checks = failed_checks(run)
-    harm = _main_harm(run)
-    name = harm.check if harm else next(iter(checks))
-    if harm and harm.damage:
-        outcome = _damage_clause(harm.damage)
+    anomaly = _main_anomaly(run)
+    name = anomaly.check if anomaly else next(iter(checks))
+    if anomaly and anomaly.damage:
+        outcome = _damage_clause(anomaly.damage)
     else:
         outcome = _finding_clause(recording, name, checks[name].why)
         if cut := fatal_last_power_cut(recording):
@@ -59,16 +59,16 @@ def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
     may_lose_messages = recording.info.setup.is_lossy or recording.info.setup.is_counterexample
     if not Phases.of(recording).faults and not may_lose_messages:
         return f"without any fault, {outcome}"
-    return _lead_up(run, harm, diagram, _seen_ns(checks[name], harm)) + outcome
+    return _lead_up(run, anomaly, diagram, _seen_ns(checks[name], anomaly)) + outcome
 
 
-def _lead_up(run: StoredRun, harm: FoundHarm | None, diagram: Diagram | None, seen_ns: int) -> str:
+def _lead_up(run: StoredRun, anomaly: FoundAnomaly | None, diagram: Diagram | None, seen_ns: int) -> str:
     """Return the words before the outcome of a failure, such as "n2 crashed, so ". They are "" if no fault is known.
 
-    Without `harm`, the outcome is a violated rule, which itself tells how the system reacted.
+    Without `anomaly`, the outcome is a violated rule, which itself tells how the system reacted.
     """
     recording = run.recording
-    faults = _causes_of(run, harm)
+    faults = _causes_of(run, anomaly)
     link, last_link, until_ns = "so", "so", seen_ns
     if faults:  # What happens after the end of the cause, or after the next fault, may have another cause.
         later_ns = [each.start_ns for each in Phases.of(recording).faults if each.start_ns > faults[-1].start_ns]
@@ -81,7 +81,7 @@ def _lead_up(run: StoredRun, harm: FoundHarm | None, diagram: Diagram | None, se
 
     opening = _faults_clause(recording, faults)
     reaction = _failover(recording, faults, until_ns) or _retry(diagram, faults[-1], seen_ns)
-    if reaction and harm:
+    if reaction and anomaly:
         return f"{opening}, {link} {reaction}, and "
     return f"{opening}, {last_link} "
 
@@ -103,12 +103,12 @@ def _story_without_finding(run: StoredRun) -> str:
 # The faults.
 
 
-def _causes_of(run: StoredRun, harm: FoundHarm | None) -> Sequence[FaultPeriod]:
+def _causes_of(run: StoredRun, anomaly: FoundAnomaly | None) -> Sequence[FaultPeriod]:
     """Return the proven causes of this damage, because other damage of the run may have other ones."""
     causes = blame_of(run).causes
-    if harm is None:
+    if anomaly is None:
         return causes
-    return [fault for fault in causes if any(fault in suspects.faults for suspects in harm.causes)]
+    return [fault for fault in causes if any(fault in suspects.faults for suspects in anomaly.causes)]
 
 
 def _faults_before(run: StoredRun, time_ns: int) -> list[FaultPeriod]:
@@ -221,18 +221,20 @@ def _retry(diagram: Diagram | None, fault: FaultPeriod, until_ns: int) -> str:
 # The outcome.
 
 
-def _main_harm(run: StoredRun) -> FoundHarm | None:
+def _main_anomaly(run: StoredRun) -> FoundAnomaly | None:
     """Return the lost writes, because nothing is worse, or else the damage of the most important check that has any."""
     order = list(failed_checks(run))
-    harms = [harm for harm in found_harms(run) if harm.check and harm.damage]
-    return min(harms, key=lambda harm: (harm.counted_as != "lost-writes", order.index(harm.check)), default=None)
+    anomalies = [anomaly for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage]
+    return min(
+        anomalies, key=lambda anomaly: (anomaly.counted_as != "lost-writes", order.index(anomaly.check)), default=None
+    )
 
 
-def _seen_ns(check: CheckResult, harm: FoundHarm | None) -> int:
+def _seen_ns(check: CheckResult, anomaly: FoundAnomaly | None) -> int:
     """Return by when the damage had happened. What is overdue was missing until the end."""
     times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
-    if harm:
-        times_ns += [suspects.miss.read.ended_ns for suspects in harm.causes if suspects.miss]
+    if anomaly:
+        times_ns += [suspects.miss.read.ended_ns for suspects in anomaly.causes if suspects.miss]
     return END_OF_TIME if check.overdue else max(times_ns, default=END_OF_TIME)
 
 
@@ -266,7 +268,7 @@ def _verdict_clause(run: StoredRun, verdict: VerdictDocument) -> str:
         count = len(verdict.checks)
         result = {0: "no check ran", 1: "the only check passed"}.get(count, f"all {count} checks passed")
 
-    for harm in found_harms(run):
-        if harm.damage:
-            return f"{result}, but {_damage_clause(harm.damage)}"
+    for anomaly in found_anomalies(run):
+        if anomaly.damage:
+            return f"{result}, but {_damage_clause(anomaly.damage)}"
     return result

@@ -18,8 +18,8 @@ from rich.text import Text
 
 from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.history.files.findings import Verdict
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.evidence import Explanation, explain_checks, fact_texts
-from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.tables import check_lines, problem_lines
 from chaosctl.reports.summary.incidents import CheckGroup, check_groups
 from chaosctl.reports.summary.rows import SummaryRow

@@ -14,11 +14,11 @@ from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.evidence import Explanation, explain_checks
-from chaosctl.reports.details.harms import failed_checks
+from chaosctl.reports.details.failed_requests import failed_requests_tables
 from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.details.tables import ResultLine
-from chaosctl.reports.details.unserved import unserved_tables
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal.failure import failure_report
 from chaosctl.reports.terminal.parts import (
@@ -216,7 +216,7 @@ def _log_section(run: StoredRun) -> RenderableType:
 
 def _unserved_section(run: StoredRun, width: int) -> RenderableType:
     parts: list[RenderableType] = []
-    for heading, rows in unserved_tables(run):
+    for heading, rows in failed_requests_tables(run):
         parts += [title(heading.lower(), width), *table_rows(rows, ">><", width), ""]
     return Group(*parts)
 

@@ -27,9 +27,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import MAX_FACTS
-from chaosctl.reports.details.harms import failed_checks
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.timeline.facts import facts_of, roles_at
 from chaosctl.reports.timeline.steps import (
@@ -62,7 +62,7 @@ class Detail(NamedTuple):
 
     time_ns: int
     text: str
-    is_harm: bool = False
+    is_anomaly: bool = False
     """Whether it is the evidence of a failed check, or tells of lost writes."""
 
 
@@ -96,7 +96,7 @@ class TimelineEntry:
         return f"{seconds:.1f} s" if seconds else ""
 
     @property
-    def served_share(self) -> float | None:
+    def success_ratio(self) -> float | None:
         return sum(call.is_in_time for call in self.calls) / len(self.calls) if self.calls else None
 
     @property
@@ -108,7 +108,7 @@ class TimelineEntry:
         by_home: defaultdict[str, list[Call]] = defaultdict(list)
         for call in self.calls:
             by_home[call.home].append(call)
-        if len(by_home) < 2 or self.served_share == 1:
+        if len(by_home) < 2 or self.success_ratio == 1:
             return []
         return [(printable(home), results_text(calls)) for home, calls in sorted(by_home.items())]
 
@@ -318,9 +318,9 @@ def _lost_times_ns(run: StoredRun) -> list[int]:
 
 def _lost_detail(times_ns: Sequence[int]) -> Detail:
     if len(times_ns) == 1:
-        return Detail(times_ns[0], "a write is acknowledged, and later lost", is_harm=True)
+        return Detail(times_ns[0], "a write is acknowledged, and later lost", is_anomaly=True)
     text = f"{len(times_ns)} writes are acknowledged from now until {time_text(times_ns[-1])}, and later lost"
-    return Detail(times_ns[0], text, is_harm=True)
+    return Detail(times_ns[0], text, is_anomaly=True)
 
 
 def _evidence(run: StoredRun) -> Iterator[Detail]:
@@ -341,4 +341,4 @@ def _evidence(run: StoredRun) -> Iterator[Detail]:
         elif check.overdue:
             time_ns = check.overdue.until_ns
         if time_ns is not None:
-            yield Detail(time_ns, printable(f"{name}: {check.why}"), is_harm=True)
+            yield Detail(time_ns, printable(f"{name}: {check.why}"), is_anomaly=True)

@@ -44,7 +44,7 @@ def listed_outages(recording: Recording) -> list[ListedOutage]:
     listed: list[ListedOutage] = []
     for outage in notable_outages(outages.of_system):
         side = phases.side_of(outage.missed[0].home, outage.start_ns)
-        listed.append(ListedOutage(outage, side.homes if side in outages.sides_that_go_on else ()))
+        listed.append(ListedOutage(outage, side.homes if side in outages.available_sides else ()))
 
     told: set[int] = set()  # The unserved operations that some line covers.
     for outage in outages.of_system:

@@ -133,7 +133,7 @@ def _unreadable_since_ns(recording: Recording) -> int:
     failures: defaultdict[tuple[str, str, str], list[Call]] = defaultdict(list)
     for call in calls_of(recording):
         request = call.node, call.invoked.f, repr(call.invoked.value)
-        if call.is_answered:
+        if call.has_result:
             failures.pop(request, None)
         elif call.node in nodes:
             failures[request].append(call)
@@ -170,7 +170,7 @@ def results_text(calls: list[Call]) -> str:
 
 
 def _client_result(call: Call) -> str:
-    if not call.is_answered:
+    if not call.has_result:
         return "failed" if call.outcome == "fail" else "indeterminate"
     if not call.is_in_time:
         return "late"

@@ -13,8 +13,8 @@ import msgspec
 from chaosctl.support.errors import (
     ADAPTER_EXIT_PREFIX,
     BUG_PREFIX,
+    FATAL_PREFIX,
     NODE_EXIT_PREFIX,
-    REFUSAL_PREFIX,
     SERVICE_EXIT_PREFIX,
     USER_ERROR_PREFIX,
 )
@@ -78,7 +78,7 @@ class NodeStderr(msgspec.Struct, frozen=True):
 
     @property
     def refusal(self) -> str | None:
-        return self._last_line_after(REFUSAL_PREFIX)
+        return self._last_line_after(FATAL_PREFIX)
 
     def explain(self, failure: str) -> str:
         """Return a text such as "ended (exit status 1)", followed by the bug or by the first and last line."""
@@ -108,7 +108,7 @@ def _likely_cause(lines: list[str]) -> str:
     the cause is in the service's own output before them.
     """
     node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT_PREFIX)] or lines
-    if node_lines[-1].startswith((NODE_EXIT_PREFIX, ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX)):
+    if node_lines[-1].startswith((NODE_EXIT_PREFIX, ADAPTER_EXIT_PREFIX, FATAL_PREFIX)):
         return node_lines[-1]
     for line in reversed(node_lines):
         is_stack_frame = line[0].isspace()

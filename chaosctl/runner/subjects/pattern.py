@@ -23,7 +23,7 @@ from chaosctl.node.event import Event
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
-from chaosctl.node.pattern import AlwaysAnswering, Options, Pattern, server_of
+from chaosctl.node.pattern import AlwaysResponding, Options, Pattern, server_of
 from chaosctl.node.role import Role
 from chaosctl.node.variables import records_variables
 from chaosctl.node.wire import tag_of
@@ -56,7 +56,7 @@ class PatternDeployment(Deployment):
     serving = MustServe.EVERY_NODE_OR_LEADER
 
 
-class AlwaysAnsweringDeployment(Deployment):
+class AlwaysRespondingDeployment(Deployment):
     """After a fault, every node must serve again."""
 
     serving = MustServe.EVERY_NODE
@@ -79,8 +79,8 @@ class PatternSubject(Subject):
         super().__init__(experiment, pattern)
         if experiment.cpu:
             self.make_router = partial(CpuRouter, experiment.cpu)
-        self.always_answers = isinstance(pattern.roles, AlwaysAnswering)
-        self.deployment_class = AlwaysAnsweringDeployment if self.always_answers else PatternDeployment
+        self.always_responds = isinstance(pattern.roles, AlwaysResponding)
+        self.deployment_class = AlwaysRespondingDeployment if self.always_responds else PatternDeployment
 
         # `pattern.grace` is the time that the pattern needs to recover. Longer timeouts or a slow network add to it.
         self.extra_recovery_s = self.timeouts.extra_recovery_s(pattern.grace)
@@ -259,9 +259,9 @@ class PatternSubject(Subject):
             setup=replace(info.setup, sees_disks=not self.databases, records_causes=True),
             contract=replace(
                 info.contract,
-                price=dict(self.pattern.price),
+                cost_metrics=dict(self.pattern.cost_metrics),
                 vulnerable_step=self.pattern.vulnerable_step,
-                always_answers=self.always_answers,
+                always_responds=self.always_responds,
                 optional_checks=self._optional_checks(),
             ),
         )

@@ -70,7 +70,7 @@ class Account(Workload):
     operations = ("deposit", "withdraw", "balance", "statement")
     refusals: ClassVar[Refusals] = {"withdraw": BUSINESS_REFUSAL}
     exhaustible = frozenset({"withdraw"})
-    idempotent = READS
+    read_only = READS
 
     def __post_init__(self) -> None:
         self._next_number = count(1)

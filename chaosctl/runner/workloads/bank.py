@@ -54,7 +54,7 @@ AUDITED_ROLE = "resource-manager"
 class AuditedWorkload(Workload):
     """Base class with the audits. A subclass adds one kind of transaction, whose result is its value."""
 
-    idempotent = frozenset({"audit"})
+    read_only = frozenset({"audit"})
 
     @property
     def audited_nodes(self) -> tuple[str, ...]:

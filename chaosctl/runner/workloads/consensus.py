@@ -57,7 +57,7 @@ class Consensus(Workload):
     Options = ConsensusOptions
     options: ConsensusOptions
     operations = ("propose", "learn")
-    idempotent = frozenset({"learn"})
+    read_only = frozenset({"learn"})
     verified_operations = 2  # A proposal is a read too, because it returns the chosen value.
 
     def __post_init__(self) -> None:
@@ -103,7 +103,7 @@ class Leadership(Workload):
     """Clients send `who-leads`. The response names a leader that a majority has confirmed after the request."""
 
     operations = ("who-leads",)
-    idempotent = frozenset({"who-leads"})
+    read_only = frozenset({"who-leads"})
     verified_operations = 0  # Nodes elect without being asked.
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
@@ -123,7 +123,7 @@ class Suspects(Workload):
     """Clients query a monitor for the nodes that it suspects."""
 
     operations = ("suspects",)
-    idempotent = frozenset({"suspects"})
+    read_only = frozenset({"suspects"})
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
         return Outcome("ok", [str(node) for node in reply["suspected"]])
@@ -152,7 +152,7 @@ class Tasks(Workload):
 
     Options = FinalReadOptions
     operations = ("task", "audit")
-    idempotent = frozenset({"audit"})
+    read_only = frozenset({"audit"})
 
     def __post_init__(self) -> None:
         self._next_task = count(1)

@@ -81,7 +81,7 @@ class KafkaWorkload(Workload):
     Options = KafkaOptions
     options: KafkaOptions
     operations = ("send", "poll", "commit_offsets", "list_committed_offsets")
-    idempotent = frozenset({"poll", "list_committed_offsets"})
+    read_only = frozenset({"poll", "list_committed_offsets"})
     settle = 1.0
 
     def __post_init__(self) -> None:

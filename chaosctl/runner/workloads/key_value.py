@@ -73,7 +73,7 @@ class KeyValueWorkload(Workload):
     operations = ("read", "write", "cas")
     refusals: ClassVar[Refusals] = {"cas": CONDITION_FAILED}
     key_field = 0
-    idempotent = frozenset({"read"})
+    read_only = frozenset({"read"})
     swarm: ClassVar = {
         "workload.options.keys": [1, 2, 5],
         "workload.options.reads": [0.3, 0.7, 0.97],

@@ -38,7 +38,7 @@ class EchoWorkload(Workload):
     """
 
     operations = ("echo",)
-    idempotent = frozenset({"echo"})
+    read_only = frozenset({"echo"})
 
     def __post_init__(self) -> None:
         self._echo_count = 0
@@ -96,7 +96,7 @@ class Commutative(Workload):
     Options: ClassVar[type[workload.WorkloadOptions]] = CommutativeOptions
     options: CommutativeOptions
     operations = ("read", "add")
-    idempotent = frozenset({"read"})
+    read_only = frozenset({"read"})
     settle = 10.0
     """Seconds without requests before the final reads. This is Maelstrom's default."""
 

@@ -52,7 +52,7 @@ class Mergeable(Workload):
     options: MergeableOptions
     operations: ClassVar[tuple[str, ...]]
     key_field = 0
-    idempotent = frozenset({"read"})
+    read_only = frozenset({"read"})
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read of `value = KEY`, or an update of `[KEY, ELEMENT or AMOUNT]`."""

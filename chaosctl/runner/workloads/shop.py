@@ -69,7 +69,7 @@ class Shop(Workload):
     refusals: ClassVar[Refusals] = {"order": BUSINESS_REFUSAL}
     exhaustible = frozenset({"order"})  # Once the items are sold out, a healthy shop refuses every order.
     key_field = "item"
-    idempotent = frozenset({"browse", "track", *FINAL_READ_ROLES})
+    read_only = frozenset({"browse", "track", *FINAL_READ_ROLES})
 
     def __post_init__(self) -> None:
         self._final_read_nodes = {f: self.placement.get(role, self.nodes) for f, role in FINAL_READ_ROLES.items()}

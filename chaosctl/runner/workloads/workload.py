@@ -156,7 +156,7 @@ class Workload:
     Options: ClassVar[type[WorkloadOptions]] = WorkloadOptions
     operations: ClassVar[tuple[str, ...]]
     """The names of all operations, including those of the final reads."""
-    idempotent: ClassVar[frozenset[str]] = frozenset()
+    read_only: ClassVar[frozenset[str]] = frozenset()
     """Read-only operations. If one gets no response, it counts as failed and not as indeterminate: it had no effect."""
     refusals: ClassVar[Refusals] = {}
     """By operation, the errors with which a healthy system rejects it. Such a response counts as available."""
@@ -245,7 +245,7 @@ class Workload:
 
         If the workload has only one object, None stands for its key.
         """
-        if invocation.f in self.idempotent:
+        if invocation.f in self.read_only:
             return []
         return [None if self.key_field is None else invocation.value[self.key_field]]
 
@@ -285,7 +285,7 @@ class Workload:
 
     def read_back(self) -> list[Invocation]:
         """Return the operations that read the state after a fault. By default, these are the final reads."""
-        return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.idempotent]
+        return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.read_only]
 
     def read_all_back(self) -> None:
         """Make the next `read_back` read all data. Some workloads otherwise skip what they have read back before."""

@@ -174,7 +174,7 @@ class ExhaustiveSearch:
         return self._memo.judge.judge(log.finish(), has_messages=False)
 
     def _check_invariants(self, invariants: InvariantChecker, state: State, on_violation: OnViolation) -> Work[None]:
-        """Report the violated invariants. Unlike checks, they look into nodes, so each has a `Choice` that breaks it."""
+        """Report the violated invariants. Unlike checks, they look into nodes, so each comes with a `Choice`."""
         choices = yield from invariants.violated_in(state)
         self.passed |= invariants.evaluated
         for names, choice in choices.items():

@@ -17,7 +17,7 @@ from chaosctl.node.messages import Act
 from chaosctl.services.adapter.call_dispatcher import CallDispatcher
 from chaosctl.services.adapter.driver import Instructions, SystemDriver
 from chaosctl.services.adapter.service_programs import ServicePrograms, folder_and_variables
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import Indeterminate, Rejected
 from chaosctl.support.masking import expand, mask, mask_bytes
 from chaosctl.support.process_tree import finish_command
 
@@ -47,12 +47,12 @@ class Actions(msgspec.Struct, frozen=True):
                 self._run(command, act.timeout)
             else:
                 self.driver.act(act.name, act.timeout)
-        except (Refused, Indeterminate) as error:
+        except (Rejected, Indeterminate) as error:
             return mask(str(error)) or type(error).__name__
         return ""
 
     def _run(self, command: list[str], timeout_s: float) -> None:
-        """Run a command in the folder and environment of the node's program. Raises Refused if it fails.
+        """Run a command in the folder and environment of the node's program. Raises Rejected if it fails.
 
         Afterwards, we kill the processes that the command has left behind.
         """
@@ -70,7 +70,7 @@ class Actions(msgspec.Struct, frozen=True):
                 )
             )
         except OSError as error:
-            raise Refused(f"its command cannot start: {error.strerror}") from error
+            raise Rejected(f"its command cannot start: {error.strerror}") from error
 
         tail = bytearray()
         reader = threading.Thread(target=_keep_tail, args=(cast("BufferedReader", process.stdout), tail), daemon=True)
@@ -83,7 +83,7 @@ class Actions(msgspec.Struct, frozen=True):
             print(output.rstrip(), file=sys.stderr)
         if problem:
             quoted = " ".join(output.split())[-MAX_QUOTED_CHARS:]
-            raise Refused(f"its command {problem}: {quoted}" if quoted else f"its command {problem}")
+            raise Rejected(f"its command {problem}: {quoted}" if quoted else f"its command {problem}")
 
 
 def _keep_tail(output: BufferedReader, tail: bytearray) -> None:

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 import msgspec
 
 from chaosctl.experiment.placeholders import PlaceholderValues, fill, fill_text, placeholders
-from chaosctl.services.servers.system import Refused, ServerNode
+from chaosctl.services.servers.system import Rejected, ServerNode
 
 ABSOLUTE_PATH = re.compile(r"(?<![\w}./])/+([\w.@-]+/[\w./@-]+)")
 """Finds the path in `--db=/var/app.db` and `sqlite:////var/app.db`, but not `{data}/a/b`, or `/tmp` alone."""
@@ -81,7 +81,7 @@ class ExternalCommand(msgspec.Struct, frozen=True):
     timeout_s: float
 
     def run(self, values: PlaceholderValues) -> str:
-        """Fill in the placeholders, and return what the program prints. Raises Refused if it fails.
+        """Fill in the placeholders, and return what the program prints. Raises Rejected if it fails.
 
         Its stderr goes to this node's log.
         """
@@ -98,14 +98,14 @@ class ExternalCommand(msgspec.Struct, frozen=True):
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise Refused(f"{self.name} did not finish within {self.timeout_s:g} s.") from error
+            raise Rejected(f"{self.name} did not finish within {self.timeout_s:g} s.") from error
         except OSError as error:
-            raise Refused(f"{self.name} cannot start: {error.strerror}.") from error
+            raise Rejected(f"{self.name} cannot start: {error.strerror}.") from error
 
         sys.stderr.write(result.stderr)
         if result.returncode:
             why = _last_error(result.stdout + result.stderr)
-            raise Refused(f"{self.name} failed with status {result.returncode}: {why}")
+            raise Rejected(f"{self.name} failed with status {result.returncode}: {why}")
         return result.stdout
 
 

@@ -6,7 +6,7 @@ makes all calls through a `SystemDriver`.
 A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails.
 
     the method raises         which means
-    Refused                   the operation certainly failed
+    Rejected                   the operation certainly failed
     a programming error       the user's file is wrong, so the run ends without a verdict
     any other exception       the operation is indeterminate: it may have happened. Its client is dropped
 """
@@ -29,7 +29,7 @@ from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
-from chaosctl.services.servers.system import Indeterminate, NoConnection, Refused, ServerNode, System, load_system
+from chaosctl.services.servers.system import Indeterminate, NoConnection, Rejected, ServerNode, System, load_system
 from chaosctl.support.masking import expand, mask
 from chaosctl.support.user_code import is_user_file
 
@@ -186,8 +186,8 @@ class SystemDriver:
             return None
         try:
             self._call_with_client(self._idle_own_clients, self.system.setup)
-        except (Refused, Indeterminate) as error:
-            if isinstance(error, Refused) and error.code == ErrorCode.NOT_SUPPORTED:
+        except (Rejected, Indeterminate) as error:
+            if isinstance(error, Rejected) and error.code == ErrorCode.NOT_SUPPORTED:
                 self._abort(str(error))  # The file is wrong, so another try cannot help.
             return NotReady(f"setup failed: {error}", error.status)
         return None
@@ -196,7 +196,7 @@ class SystemDriver:
         """Call `setup` for a node that may have lost it, and return whether that succeeded. It may well be rejected."""
         try:
             self._call_with_client(self._idle_own_clients, self.system.setup)
-        except (Refused, Indeterminate):
+        except (Rejected, Indeterminate):
             return False
         return True
 
@@ -204,7 +204,7 @@ class SystemDriver:
         """Return why the node is not ready, or None if it is."""
         try:
             is_ready = self._call_with_client(self._idle_own_clients, self.system.is_ready)
-        except (Refused, Indeterminate) as error:
+        except (Rejected, Indeterminate) as error:
             return NotReady(str(error) or type(error).__name__, error.status)
         if not is_ready:
             return NotReady("is_ready did not return True")
@@ -215,15 +215,15 @@ class SystemDriver:
     # Using the node
 
     def perform(self, operation: dict[str, Any]) -> Any:
-        """Call the method for a client's operation, and return its value. Raises Refused or Indeterminate."""
+        """Call the method for a client's operation, and return its value. Raises Rejected or Indeterminate."""
         method, arguments = self.system.method_for(operation)
         try:
             return self._call_with_client(self._idle_clients, method, *arguments)
-        except Refused as refused:
+        except Rejected as refused:
             # A refusal without an error code counts as an outage. For these operations the user may have meant a
             # healthy "no", as for a lock that is held. We cannot know, so we only add advice.
             if self._user_file and refused.has_default_code and operation["type"] in CONDITIONAL_OPERATIONS:
-                raise Refused(f"{refused}; if this is not an outage, add ErrorCode.PRECONDITION_FAILED") from refused
+                raise Rejected(f"{refused}; if this is not an outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
 
     def answer_query(self, request: QueryRequest) -> None:
@@ -232,7 +232,7 @@ class SystemDriver:
         try:
             values = self._call_with_client(self._idle_own_clients, self.system.query, query)
             result = QueryResult.of(query, values)
-        except (Refused, Indeterminate) as error:
+        except (Rejected, Indeterminate) as error:
             result = QueryResult(error=mask(str(error)))
 
         # The runner must never see half a file.
@@ -241,14 +241,14 @@ class SystemDriver:
         partial_file.rename(request.file)
 
     def act(self, name: str, timeout_s: float) -> None:
-        """Perform an administrator's action. Raises Refused or Indeterminate.
+        """Perform an administrator's action. Raises Rejected or Indeterminate.
 
         The action gets a new client that is never reused, because it may change that client.
         """
         self._call_with_client([], self.system.act, name, timeout_s)
 
     def term_led(self) -> int | None:
-        """Return the term in which this node leads, or None if it does not lead. Raises Refused or Indeterminate."""
+        """Return the term in which this node leads, or None if it does not lead. Raises Rejected or Indeterminate."""
         term = self._call_with_client(self._idle_own_clients, self.system.term_led)
         if isinstance(term, bool) or not isinstance(term, int | None):
             self._abort(f"term_led of the system description must return an integer or None, not {term!r}")
@@ -273,7 +273,7 @@ class SystemDriver:
         try:
             with self._classifying_errors(method):
                 answer = method(client, *arguments)
-        except Refused as refused:
+        except Rejected as refused:
             if not refused.is_disconnected:
                 idle_clients.append(client)
             raise
@@ -292,14 +292,14 @@ class SystemDriver:
 
     @contextmanager
     def _classifying_errors(self, method: Method, *, always_abort: bool = False) -> Iterator[None]:
-        """Abort on a programming error, and turn any other exception except Refused into Indeterminate.
+        """Abort on a programming error, and turn any other exception except Rejected into Indeterminate.
 
         `always_abort` is for the calls that prepare a node's start. They have no operation that could fail, and are not
         tried again.
         """
         try:
             yield
-        except (Refused, Indeterminate) as error:
+        except (Rejected, Indeterminate) as error:
             if always_abort:
                 self._abort(str(error))
             raise

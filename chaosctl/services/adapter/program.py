@@ -34,7 +34,7 @@ from chaosctl.services.adapter.http.session import LOGIN_REQUIRED_STATUSES, Http
 from chaosctl.services.containers.container import join_sockets
 from chaosctl.services.linux.tcp_table import connections_of
 from chaosctl.services.servers.queries import MAX_QUERY_S, CommandQuery, HttpQuery, LeaderQuery, SqliteQuery
-from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode, System
+from chaosctl.services.servers.system import Indeterminate, Rejected, ServerNode, System
 from chaosctl.support.process_tree import descendants, open_files
 from chaosctl.support.text import as_sentence
 
@@ -98,7 +98,7 @@ class Program(System):
     # Starting the node
 
     def run_once_programs(self) -> None:
-        """Run the programs that must finish before any other starts. Raises Refused if one fails."""
+        """Run the programs that must finish before any other starts. Raises Rejected if one fails."""
         if self.options.once_before_start:
             self._write_files(self.options.files)
             self._run_once(self.options.once_before_start)
@@ -120,9 +120,9 @@ class Program(System):
             command = program.command
             try:
                 sys.stderr.write(command.run(self._values))
-            except Refused as error:  # The runner quotes only the start of this line, so the cause comes first.
+            except Rejected as error:  # The runner quotes only the start of this line, so the cause comes first.
                 folder = fill(command.folder, self._values)
-                raise Refused(f"{as_sentence(str(error))} Its `folder` was {folder}.") from error
+                raise Rejected(f"{as_sentence(str(error))} Its `folder` was {folder}.") from error
 
     def _write_files(self, templates: dict[str, str]) -> None:
         for name, template in templates.items():
@@ -131,7 +131,7 @@ class Program(System):
     # Whether the node is ready
 
     def is_ready(self, session: HttpSession) -> bool:
-        """Ask `ready`, and raise Refused unless the node can serve. A worker is ready when it listens or connects."""
+        """Ask `ready`, and raise Rejected unless the node can serve. A worker is ready when it listens or connects."""
         if not self.options.ready:
             return self._has_worker_started()
         response = session.get_ready_url(self._values)
@@ -139,12 +139,12 @@ class Program(System):
             try:
                 response = session.get_ready_url(session.logged_in_values())
             except LoginFailed as error:  # With status 500, the service is broken, and not slow to start.
-                raise Refused(str(error), status=error.login_status) from error
+                raise Rejected(str(error), status=error.login_status) from error
         # Close our idle connection. A single-threaded server would otherwise stay busy with that connection, and could
         # not answer its peers, which may need an answer in order to start.
         session.close()
         if not self._shows_readiness(response):
-            raise Refused(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
+            raise Rejected(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
         return True
 
     def _has_worker_started(self) -> bool:
@@ -163,16 +163,16 @@ class Program(System):
     def setup(self, session: HttpSession) -> None:
         """Run the programs with `after`, and send each `setup` request once.
 
-        Raises Refused or Indeterminate while the service does not answer yet. Any later failure is NOT_SUPPORTED, which
-        ends the run: the step may have had an effect, so a second try could only mislead.
+        Raises Rejected or Indeterminate while the service does not answer yet. Any later failure is NOT_SUPPORTED,
+        which ends the run: the step may have had an effect, so a second try could only mislead.
         """
         if self._due_before_setup:
             self._require_answer(session)
             session.close()  # A single-threaded server must be free to answer the `once` programs.
             try:
                 self._run_once(self._due_before_setup)
-            except Refused as error:
-                raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error
+            except Rejected as error:
+                raise Rejected(str(error), ErrorCode.NOT_SUPPORTED) from error
             self._due_before_setup = []
         if self.options.setup:
             self._require_answer(session)
@@ -184,17 +184,17 @@ class Program(System):
         # The setup may begin once the service answers. A demand to log in is such an answer, and we cannot log in
         # first, because the setup may be what creates the account.
         if not self._shows_readiness(response) and response.status not in LOGIN_REQUIRED_STATUSES:
-            raise Refused(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
+            raise Rejected(f"GET {session.ready_url}: {session.describe(response)}", status=response.status)
 
     def _send_setup(self, session: HttpSession, request: RequestTemplate, toml_key: str) -> None:
         try:
             response = session.send_with_login(request, self._values, self.options.setup_timeout)
-        except (Refused, Indeterminate) as error:
-            raise Refused(f"{toml_key}: {error}", ErrorCode.NOT_SUPPORTED) from error
+        except (Rejected, Indeterminate) as error:
+            raise Rejected(f"{toml_key}: {error}", ErrorCode.NOT_SUPPORTED) from error
         try:
             session.secret_exchange(toml_key, request, response).raise_unless_accepted()
-        except (Refused, Indeterminate) as error:  # An error about the response names the key already.
-            raise Refused(str(error), ErrorCode.NOT_SUPPORTED) from error
+        except (Rejected, Indeterminate) as error:  # An error about the response names the key already.
+            raise Rejected(str(error), ErrorCode.NOT_SUPPORTED) from error
 
     # Actions, the leader and operations
 
@@ -233,7 +233,7 @@ class Program(System):
 
     def tunnel(self, path: str) -> None:
         """Pass bytes between a Unix socket of the runner and the program, until both have closed."""
-        with suppress(OSError, Refused), socket.socket(socket.AF_UNIX) as runner:
+        with suppress(OSError, Rejected), socket.socket(socket.AF_UNIX) as runner:
             runner.connect(path)
             with self._session.open_socket() as program:
                 program.settimeout(None)
@@ -263,10 +263,10 @@ class Program(System):
         response = session.send_slow(RequestTemplate("GET", url_path), session.logged_in_values(), MAX_QUERY_S)
         summary = f"GET {url_path}: {session.describe(response)}"
         if not response.is_2xx:
-            raise Refused(summary)
+            raise Rejected(summary)
         values = ids_or_count_at(parse_body(response.body), json_path)
         if values is None:
-            raise Refused(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
+            raise Rejected(f'{summary} has no IDs or number at "{json_path}". Set `answer`, such as "orders.*.id".')
         return values
 
     def _query_command(self, words: list[str]) -> list[object]:

@@ -7,7 +7,7 @@ The adapter's last line on stderr gives the reason. Its prefix tells the runner 
 
     SERVICE_EXIT_PREFIX    a program of the service ended
     ADAPTER_EXIT_PREFIX    the adapter gave up, for example because the service never became ready
-    REFUSAL_PREFIX         the service is not to blame, so the run ends without a verdict
+    FATAL_PREFIX         the service is not to blame, so the run ends without a verdict
 """
 
 import os
@@ -22,7 +22,7 @@ from typing import NoReturn
 from chaosctl.node.host import SETTINGS_VARIABLE
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.servers.system import System
-from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, REFUSAL_PREFIX, SERVICE_EXIT_PREFIX
+from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, FATAL_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.masking import mask
 from chaosctl.support.process_tree import descendants
 
@@ -79,7 +79,7 @@ class ServicePrograms:
 
 def abort_run(reason: str) -> NoReturn:
     """End the whole run without a verdict: the service is not to blame."""
-    exit_adapter(reason, prefix=REFUSAL_PREFIX)
+    exit_adapter(reason, prefix=FATAL_PREFIX)
 
 
 def exit_adapter(reason: str, status: int = 1, prefix: str = ADAPTER_EXIT_PREFIX) -> NoReturn:

@@ -225,12 +225,12 @@ def _route_to_loopback(address: bytes) -> None:
     _send_to_kernel(NETLINK_ROUTE, message, 1)
 
 
-def _send_to_kernel(protocol: int, messages: bytes, answer_count: int) -> None:
+def _send_to_kernel(protocol: int, messages: bytes, result_count: int) -> None:
     if sys.platform != "linux":
         raise NotImplementedError
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as kernel:
         kernel.send(messages)
-        for _ in range(answer_count):
+        for _ in range(result_count):
             (status,) = struct.unpack_from("i", kernel.recv(4096), 16)  # A negated errno, behind the header.
             if status:
                 raise OSError(-status, os.strerror(-status))

@@ -82,7 +82,7 @@ class Majority:
         self._earlier_absent |= away
 
     def _saw_outcome(self, _invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
-        if row.is_answer:
+        if row.is_result:
             self._served_ns[node] = max(sent_ns, self._served_ns.get(node, 0))
 
     def _state(self) -> ClusterState:

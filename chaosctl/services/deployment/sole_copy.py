@@ -100,7 +100,7 @@ class SoleCopy:
         await self._clock.wait_while(
             lambda: tally.answered < enough and not self._members.has_lost_node, timeout_ns=MAX_RETURN_NS
         )
-        if tally.answered >= enough and self._workload.idempotent:  # A lock has no reads, and must stay held.
+        if tally.answered >= enough and self._workload.read_only:  # A lock has no reads, and must stay held.
             await self._recovery.read_back(self._clock.now_ns() + MAX_RETURN_NS)
 
 

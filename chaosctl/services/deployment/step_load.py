@@ -180,7 +180,7 @@ class StepLoad:
     async def read_from_survivors(self) -> None:
         """Read the last writes back now, because the end of a delay delivers what a dead process had sent."""
         # Skip a workload without reads. For a lock, `read_back` returns releases, which must wait for the recovery.
-        if not self._workload.idempotent:
+        if not self._workload.read_only:
             return
         for read in self._workload.read_back():
             if read.node is None or self._members.by_name[read.node].is_live:

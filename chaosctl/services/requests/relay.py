@@ -48,7 +48,7 @@ class Reply(NamedTuple):
     @property
     def is_error(self) -> bool:
         """Whether it is neither a success nor the "no" of a healthy application."""
-        return not self.row.is_answer
+        return not self.row.is_result
 
 
 class Relay:
@@ -90,7 +90,7 @@ class Relay:
         request_file = self._members.data_directory(node).with_name(name).absolute()
         response_file = request_file.with_suffix(".response")
         request_file.write_bytes(msgspec.msgpack.encode(request.http))
-        request.is_under_way = True
+        request.is_in_flight = True
         sent_s = time.monotonic()
         try:
             order = RelayOrder(str(request_file), str(response_file), refusals, request.expected, patience_s)
@@ -106,7 +106,7 @@ class Relay:
             response = msgspec.msgpack.decode(response_file.read_bytes(), type=Response)
             return Reply(str(response.status), row, response)
         finally:
-            request.is_under_way = False
+            request.is_in_flight = False
             request_file.unlink()
             response_file.unlink(missing_ok=True)
 

@@ -14,7 +14,7 @@ from http.client import HTTPConnection
 from typing import Any, ClassVar
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.servers.system import Refused, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
@@ -159,7 +159,7 @@ class Etcd(System):
         """Apply a change atomically if a condition holds, and return its revision."""
         answer = self._post(client, "kv/txn", compare=[condition], success=[change])
         if not answer.get("succeeded"):
-            raise Refused("the condition does not hold", ErrorCode.PRECONDITION_FAILED)
+            raise Rejected("the condition does not hold", ErrorCode.PRECONDITION_FAILED)
         return int(answer["header"]["revision"])
 
     def _post(self, client: HTTPConnection, endpoint: str, **body: object) -> JsonObject:

@@ -16,7 +16,7 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, TypeVar
 
-from chaosctl.services.servers.system import Refused, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions
 
 if TYPE_CHECKING:
     from nats.aio.client import Client as Connection
@@ -156,13 +156,13 @@ class _BlockingClient:
         self.jetstream = self._connection.jetstream(timeout=timeout)
 
     def run(self, request: Coroutine[Any, Any, T]) -> T:
-        """Run a request. Raises Refused if no server received it. Any other error closes the client."""
+        """Run a request. Raises Rejected if no server received it. Any other error closes the client."""
         from nats.js.errors import NoStreamResponseError  # noqa: PLC0415
 
         try:
             return self._runner.run(asyncio.wait_for(request, self._timeout))
         except NoStreamResponseError as error:
-            raise Refused("the stream has no leader") from error
+            raise Rejected("the stream has no leader") from error
         except Exception:
             self._runner.close()
             raise

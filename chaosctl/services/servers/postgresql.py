@@ -33,7 +33,7 @@ from chaosctl.services.servers.postgresql_failover import (
     query_state,
 )
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, MicroOperation, SqlSystem, WriteKind, select_column
-from chaosctl.services.servers.system import Refused, SystemOptions
+from chaosctl.services.servers.system import Rejected, SystemOptions
 from chaosctl.services.servers.tables import PostgreSqlScanner
 from chaosctl.services.traffic.tls import certificate_command, has_tls
 from chaosctl.support.errors import RunError
@@ -170,7 +170,9 @@ class PostgreSql(SqlSystem):
                     data.parent, "postgres", command, f'CREATE EXTENSION IF NOT EXISTS "{name}" CASCADE'
                 )
             except RunError as error:
-                raise Refused(f'options.extensions: PostgreSQL cannot create "{name}". Install its package.') from error
+                raise Rejected(
+                    f'options.extensions: PostgreSQL cannot create "{name}". Install its package.'
+                ) from error
         if self.node.is_tested:
             statements = (*CREATE_TABLES, f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {APP_NAME}")
             initialize_data_folder(data.parent, "postgres", [*single_user, APP_NAME], "\n".join(statements))
@@ -266,7 +268,7 @@ class PostgreSql(SqlSystem):
         """Only the lock of LOCK TABLE, TRUNCATE and the like stops a reader. That of a branch has no process."""
         locks = "SELECT 1 FROM pg_locks WHERE pid IS NULL AND locktype = 'relation' AND mode = 'AccessExclusiveLock'"
         if select_column(connection, locks):
-            raise Refused("a prepared transaction has locked a whole table.")
+            raise Rejected("a prepared transaction has locked a whole table.")
 
     def txn(self, client: "Connection", micro_operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run a transaction. With `reads = "every-node"`, a read-only one runs on the local server."""

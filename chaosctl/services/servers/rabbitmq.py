@@ -20,7 +20,7 @@ from chaosctl.services.containers.container import Login
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import VERSION_PATTERN, find_program
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery
-from chaosctl.services.servers.system import Refused, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions
 
 if TYPE_CHECKING:
     from amqp import Channel
@@ -192,7 +192,7 @@ class RabbitMq(System):
         if isinstance(query, BacklogQuery):
             return [lengths]
         if query.queue not in lengths:
-            raise Refused(f'there is no queue "{query.queue}". Queues: {", ".join(lengths) or "none"}.')
+            raise Rejected(f'there is no queue "{query.queue}". Queues: {", ".join(lengths) or "none"}.')
         return [lengths[query.queue]]
 
     def _queue_lengths(self) -> dict[str, int]:
@@ -207,7 +207,7 @@ class RabbitMq(System):
         )
         encoded = re.search(r'^(?:\{ok, )?"([\w+/=]+)"\}?$', result.stdout, re.MULTILINE)
         if encoded is None:
-            raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
+            raise Rejected(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
         lengths: dict[str, int] = json.loads(b64decode(encoded[1]))
         return lengths
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.servers.queries import RedisQuery
-from chaosctl.services.servers.system import Refused, ServerNode, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, ServerNode, System, SystemOptions
 
 if TYPE_CHECKING:
     from redis import Redis
@@ -179,7 +179,7 @@ class _SentinelClient:
         self._primary: Redis | None = None
 
     def execute(self, command: str, *arguments: object) -> Any:
-        """Run a command on the current primary. An error reply means that nothing changed, and raises Refused."""
+        """Run a command on the current primary. An error reply means that nothing changed, and raises Rejected."""
         from redis.exceptions import ResponseError  # noqa: PLC0415
 
         host, port = self.sentinel.sentinel_get_master_addr_by_name(PRIMARY_NAME)
@@ -190,7 +190,7 @@ class _SentinelClient:
         try:
             return getattr(self._primary, command)(*arguments)
         except ResponseError as error:
-            raise Refused(str(error)) from error
+            raise Rejected(str(error)) from error
 
 
 def _listen_config(node: ServerNode, port: int) -> list[str]:

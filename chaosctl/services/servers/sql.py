@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.containers.container import Login
 from chaosctl.services.servers.queries import BranchesQuery, SqlQuery, TablesQuery
-from chaosctl.services.servers.system import Refused, System
+from chaosctl.services.servers.system import Rejected, System
 from chaosctl.services.servers.tables import Scanner, TableReader
 from chaosctl.support.masking import expand
 
@@ -105,7 +105,7 @@ class SqlSystem(System):
         raise NotImplementedError
 
     def avoid_prepared_locks(self, connection: DbConnection) -> None:
-        """Keep the next read from waiting for such a branch, which may never end. Raises Refused if it would."""
+        """Keep the next read from waiting for such a branch, which may never end. Raises Rejected if it would."""
 
     @contextmanager
     def _reader(self, client: DbConnection) -> Iterator[DbConnection]:
@@ -141,7 +141,7 @@ class SqlSystem(System):
         cursor.execute(self.upserts[kind], (key, content))
 
     def _transact(self, client: DbConnection, work: Callable[[Cursor], T]) -> T:
-        """Call `work` with a cursor and commit. Raises Refused if the transaction certainly did not commit.
+        """Call `work` with a cursor and commit. Raises Rejected if the transaction certainly did not commit.
 
         After an error, a rollback shows whether the connection still works. If it does, the server itself has rejected
         the transaction. If it broke before COMMIT was sent, the server rolls back on its own. If it broke during
@@ -159,8 +159,8 @@ class SqlSystem(System):
             except client.Error:  # The connection is broken.
                 if is_committing:
                     raise
-                raise Refused(str(error), is_disconnected=True) from error
-            raise Refused(str(error), ErrorCode.TXN_CONFLICT) from error
+                raise Rejected(str(error), is_disconnected=True) from error
+            raise Rejected(str(error), ErrorCode.TXN_CONFLICT) from error
         return answer
 
 
@@ -171,7 +171,7 @@ def select_column(client: DbConnection, statement: str) -> list[Any]:
         rows = cursor.fetchall() if len(cursor.description or ()) == 1 else None
     client.commit()  # In the same transaction, the next query might not see the latest data.
     if rows is None:
-        raise Refused("the query must return exactly one column.")
+        raise Rejected("the query must return exactly one column.")
     return [value for (value,) in rows]
 
 

@@ -12,7 +12,7 @@ and polls `term_led` to learn whether the node is the leader. Beside an applicat
 An operation can end in three ways:
 
 - It returns: it has succeeded.
-- It raises Refused: it definitely had no effect, such as a compare-and-set that finds another value.
+- It raises Rejected: it definitely had no effect, such as a compare-and-set that finds another value.
 - It raises anything else: it is *indeterminate*, so the checks allow that it took effect or that it did not. The next
   operation gets a new client.
 
@@ -47,7 +47,7 @@ VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acqui
 """Operations that return a value, with its field in the response to the client."""
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """The operation was rejected, and definitely had no effect. With `is_disconnected`, the client is not reused.
 
     The default `code` counts as an outage. A rejection by a healthy server, as for a held lock, is PRECONDITION_FAILED.
@@ -64,7 +64,7 @@ class Refused(Exception):
         self.has_default_code = code is None  # If so, the adapter may remind the author to choose a code.
 
 
-class NoConnection(Refused):
+class NoConnection(Rejected):
     """The operation was not sent, because the node accepted no connection. Its clients fail over to another node."""
 
 
@@ -240,7 +240,7 @@ class System:
         """Return the method that handles a client's request, and its arguments after the client."""
         method = getattr(self, operation["type"], None)
         if method is None:
-            raise Refused(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
+            raise Rejected(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
         # The fields are passed by position: {"type": "write", "key": 1, "value": 2} calls `write(client, 1, 2)`.
         arguments = [value for name, value in operation.items() if name not in ("type", "msg_id")]
         return method, arguments

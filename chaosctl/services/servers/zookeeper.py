@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, ClassVar, NamedTuple
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.system import Refused, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
@@ -159,4 +159,4 @@ class ZooKeeper(System):
             try:
                 sessions.writes.create_async(f"/{key}", data).get(timeout=self.timeout)
             except NodeExistsError as error:
-                raise Refused("another client has just created the key", ErrorCode.TXN_CONFLICT) from error
+                raise Rejected("another client has just created the key", ErrorCode.TXN_CONFLICT) from error

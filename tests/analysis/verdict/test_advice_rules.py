@@ -110,7 +110,7 @@ def test_missing_final_reads_are_traced_to_their_cause(workload, outcomes, final
 )
 def test_missing_responses_are_traced_to_an_overload_then_to_errors(events, errors, expected):
     run = RecordingBuilder(events, workload="set").calls(2).calls(errors, ERROR)
-    assert expected in advice.too_few_answers(run.recording(), "None.").why
+    assert expected in advice.too_few_responses(run.recording(), "None.").why
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,8 @@ def test_unmatched_responses_are_counted_in_the_message_log_if_there_is_one(logg
     for at_ms in range(logged):
         run.message(at_ms, "n2", "c1", "dropped", why="never-asked")
     assert (
-        advice.unmatched_answers_clause(run.recording) == f": {count} responses matched no request, first from n2: {{}}"
+        advice.unmatched_responses_clause(run.recording)
+        == f": {count} responses matched no request, first from n2: {{}}"
     )
 
 

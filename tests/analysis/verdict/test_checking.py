@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.verdict import checking
 from chaosctl.analysis.verdict.result import (
-    Harm,
+    Anomaly,
     Rank,
     in_report_order,
     most_severe,
@@ -31,7 +31,7 @@ class FixedCheck:
 
     needs = ()
     timing = Timing.GLOBAL_ORDER
-    harm = Harm("declared")
+    anomaly = Anomaly("declared")
 
     def __init__(self, result):
         self._result = result
@@ -76,10 +76,10 @@ def test_an_exception_is_reported_for_a_built_in_check_and_raised_for_the_users_
         checking.run_check("mine.py", check, recording)
 
 
-@pytest.mark.parametrize(("found", "expected"), [(None, "declared"), (Harm("found"), "found")])
-def test_a_result_has_the_harm_of_its_check_unless_it_names_its_own(found, expected):
-    check = FixedCheck(replace(WRONG, harm=found))
-    assert checking.run_check(SAFETY, check, RecordingBuilder().recording()).harm.text == expected
+@pytest.mark.parametrize(("found", "expected"), [(None, "declared"), (Anomaly("found"), "found")])
+def test_a_result_has_the_anomaly_of_its_check_unless_it_names_its_own(found, expected):
+    check = FixedCheck(replace(WRONG, anomaly=found))
+    assert checking.run_check(SAFETY, check, RecordingBuilder().recording()).anomaly.text == expected
 
 
 def test_even_a_short_delay_may_have_hidden_an_expected_violation(results):

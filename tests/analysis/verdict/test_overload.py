@@ -18,7 +18,7 @@ def overloaded(run):
 
 
 def failed_when_calm(run):
-    why = overload.why_not_served_when_calm(run.recording())
+    why = overload.why_fails_without_faults(run.recording())
     return [" ".join(why)] if why else []
 
 

@@ -367,13 +367,13 @@ def test_an_ambiguous_threshold_is_not_blamed_on_the_machine():
 
 
 @pytest.mark.parametrize("check", [SAFETY, "leader-in-the-end"])
-def test_a_doubted_pass_keeps_the_rank_and_harm_of_its_check(check):
+def test_a_doubted_pass_keeps_the_rank_and_anomaly_of_its_check(check):
     run = _served_run(ONE_LEADER, leader_event="became_leader")
     expect = ExpectTable(verdict="fail", violates=[check])
     idle = verdict_of(run, expect).checks[check]
     busy = verdict_of(run.events(BUSY), expect).checks[check]
     assert (idle.result, busy.result) == ("pass", "unknown")
-    assert (busy.rank, busy.harm) == (idle.rank, idle.harm)
+    assert (busy.rank, busy.anomaly) == (idle.rank, idle.anomaly)
 
 
 def test_no_absurd_slowdown_is_advised():

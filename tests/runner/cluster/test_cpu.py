@@ -34,7 +34,7 @@ def with_reads(count, *faults):
 
 
 def answer_times_ms(run):
-    return sorted(call.ended_ns / NS_PER_MS for call in workload_calls(run.finished.recording) if call.is_answered)
+    return sorted(call.ended_ns / NS_PER_MS for call in workload_calls(run.finished.recording) if call.has_result)
 
 
 # The processor.

@@ -343,10 +343,10 @@ def test_a_small_script_begins_with_two_writes_that_conflict_and_a_read(kind):
     workload_type = RareWrites if kind == "drawn" else registry.load(WORKLOADS[kind])
     workload = workload_type(workload_type.Options(), NODES, {})
     written = [workload.objects_written(each) for each in workload.small_script()[: workload.verified_operations]]
-    if set(workload.operations) - workload.idempotent:
+    if set(workload.operations) - workload.read_only:
         first, second, *_ = filter(None, written)
         assert set(first) & set(second)
-        if workload.idempotent and kind not in ("consensus", "tasks"):  # Their writes return what a read would.
+        if workload.read_only and kind not in ("consensus", "tasks"):  # Their writes return what a read would.
             assert [] in written
 
 

@@ -91,7 +91,7 @@ def test_only_reads_are_retried_after_a_pause_that_doubles(simulate):
     calls = calls_of(run.finished.recording)
     retries = [call for call in calls if call.invoked.probe]
     assert {call.invoked.f for call in retries} == {"read"}
-    first = next(call for call in calls if call.invoked.f == "read" and not call.is_answered)
+    first = next(call for call in calls if call.invoked.f == "read" and not call.has_result)
     # The timeout and 50 ms, then the timeout and 100 ms. A third retry would follow after the timeout and 200 ms.
     delays_ms = {(call.due_ns - first.due_ns) / NS_PER_MS for call in retries}
     assert delays_ms & {150, 350, 650} == {150, 350}

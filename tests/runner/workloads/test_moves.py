@@ -35,7 +35,7 @@ def test_each_operation_starts_at_home_and_asks_no_node_twice(simulate):
     calls = workload_calls(recording)
 
     assert {call.invoked.node == call.home for call in calls} == {True}
-    assert {len(call.nodes) for call in calls if not call.is_answered} == {3}
+    assert {len(call.nodes) for call in calls if not call.has_result} == {3}
     assert set(writes_sent.values()) == {1}
 
 
@@ -43,7 +43,7 @@ def test_a_correct_no_does_not_move(simulate):
     recording = simulate(KEEPER, overrides=["workload.options.cas=0.5", "workload.burst=6"]).finished.recording
     refused = [call for call in calls_of(recording, "cas") if call.error == "precondition-failed"]
     assert {call.node for call in refused} == {"n1"}
-    assert all(call.is_answered for call in workload_calls(recording))
+    assert all(call.has_result for call in workload_calls(recording))
 
 
 def test_followers_are_still_tested(simulate):
@@ -67,7 +67,7 @@ def test_an_operation_does_not_cross_a_partition(simulate):
 def test_clients_of_followers_return_to_a_leader_that_was_silent(simulate):
     pause = 'faults=[{ kind = "pause", target = "n1", at = "500ms", duration = "1s" }]'
     run = simulate(KEEPER, overrides=[pause, "duration=3s"])
-    assert all(call.is_answered for call in workload_calls(run.finished.recording) if call.due_ns > 1.6 * NS_PER_S)
+    assert all(call.has_result for call in workload_calls(run.finished.recording) if call.due_ns > 1.6 * NS_PER_S)
 
 
 def test_the_script_of_a_run_sends_a_moved_operation_where_it_was_served(simulate):
@@ -91,7 +91,7 @@ def test_the_report_counts_refusals_by_node(program, tmp_path):
 def test_final_reads_find_a_leader_that_has_moved_since_the_last_request(simulate):
     run = simulate(KEEPER, overrides=["system.options.hand_over_at=2.5"])
     assert run.verdict == "pass", run.why
-    assert {call.node for call in calls_of(run.finished.recording) if call.invoked.final and call.is_answered} == {"n3"}
+    assert {call.node for call in calls_of(run.finished.recording) if call.invoked.final and call.has_result} == {"n3"}
 
 
 def test_a_probe_writes_even_if_the_load_has_stopped_drawing_writes(simulate):

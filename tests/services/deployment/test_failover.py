@@ -86,4 +86,4 @@ def test_clients_of_a_service_use_another_replica(on_processes, tmp_path, fault)
     moved = [call for call in workload_calls(recording) if call.invoked.node != call.home]
 
     assert not run.violated
-    assert any(call.home == "n2" and call.is_answered and call.due_ns < period.end_ns for call in moved)
+    assert any(call.home == "n2" and call.has_result and call.due_ns < period.end_ns for call in moved)

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from chaosctl.services.adapter.driver import Instructions, ServerRecipe, SystemDriver
-from chaosctl.services.servers.system import Indeterminate, Refused, ServerNode
+from chaosctl.services.servers.system import Indeterminate, Rejected, ServerNode
 
 READ = {"type": "read", "msg_id": 1}
 
@@ -69,11 +69,11 @@ def driver(tmp_path):
 @pytest.mark.parametrize("step", ["statement", "commit"])
 def test_an_error_on_a_working_connection_is_a_definite_failure(driver, step):
     FlakyConnection.failing_steps = frozenset({step})
-    with pytest.raises(Refused):
+    with pytest.raises(Rejected):
         driver.perform(READ)
 
 
-@pytest.mark.parametrize(("step", "error"), [("statement", Refused), ("commit", Indeterminate)])
+@pytest.mark.parametrize(("step", "error"), [("statement", Rejected), ("commit", Indeterminate)])
 def test_a_lost_connection_is_indeterminate_only_during_the_commit_and_is_replaced(driver, step, error):
     FlakyConnection.failing_steps = frozenset({step, "rollback"})
     with pytest.raises(error):

@@ -38,7 +38,7 @@ from chaosctl.analysis.history.leadership import (
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import as_suspected
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, passed, violated
 
 
 class ElectionSafety:
@@ -49,7 +49,7 @@ class ElectionSafety:
     higher term.
     """
 
-    harm = Harm("two leaders in one term", is_main=False)
+    anomaly = Anomaly("two leaders in one term", is_main=False)
     timing = Timing.NO_ORDER
     needs = (Reported("became_leader"), Terms())
 

@@ -29,7 +29,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, ComparedValue, Damage, Evidence, passed, violated
 from chaosctl.faults.node_faults import Operator
 
 
@@ -84,7 +84,7 @@ class ManualMeansManual:
 class OneLeaderServes:
     """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
 
-    harm = Harm("concurrent leaders", is_main=False)
+    anomaly = Anomaly("concurrent leaders", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("finished"), Succeeded("task"))
 
@@ -107,7 +107,7 @@ class OneLeaderServes:
 class RecoveryPoint:
     """A new leader has every task that was acknowledged to a client."""
 
-    harm = Harm("completed task lost", counted_as=MISSING_WRITES, is_main=False)
+    anomaly = Anomaly("completed task lost", counted_as=MISSING_WRITES, is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("serving"), Sent("task"))
 

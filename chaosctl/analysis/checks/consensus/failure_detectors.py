@@ -24,7 +24,7 @@ from chaosctl.analysis.history.suspicions import Watch, watches_of
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Harm, overdue, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, overdue, passed, violated
 from chaosctl.support.units import NS_PER_S
 
 
@@ -35,7 +35,7 @@ class StrongCompleteness:
     count, because it takes no step in which it could suspect a node.
     """
 
-    harm = Harm("undetected crash", is_main=False)
+    anomaly = Anomaly("undetected crash", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (CompleteRun(),)
 

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.steps import first_tries
 from chaosctl.analysis.verdict.advice import longer_recovery_advice, not_applicable
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Harm, passed, untested, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, passed, untested, violated
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 POLLING_MARGIN_NS = 300 * NS_PER_MS
@@ -63,7 +63,7 @@ class LeaderReplaced:
     failover, the plan waits for `recovery_timeout` and injects the fault again. Only that second attempt counts.
     """
 
-    harm = Harm("missed failover", is_outage=True)
+    anomaly = Anomaly("missed failover", is_outage=True)
     timing = Timing.TRUE_TIMES
     needs = (AwaitedFailover(),)
 
@@ -119,7 +119,7 @@ class LeaderStepsDown:
     `promise = "stale-leader"` removes this check. To forbid shorter overlaps, set a threshold on `dual-leader-time`.
     """
 
-    harm = Harm("persistent split brain", is_main=False)
+    anomaly = Anomaly("persistent split brain", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 

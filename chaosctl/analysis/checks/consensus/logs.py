@@ -28,13 +28,13 @@ from chaosctl.analysis.history.event_types.consensus import (
 from chaosctl.analysis.history.events import events_of, iter_events, json_key
 from chaosctl.analysis.history.membership import Membership
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, passed, violated
 
 
 class LogAgreement:
     """All nodes apply the same command at each index of the log, without gaps."""
 
-    harm = Harm("diverging logs", is_main=False)
+    anomaly = Anomaly("diverging logs", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Reported("applied"),)
 

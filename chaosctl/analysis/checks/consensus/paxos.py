@@ -57,7 +57,7 @@ from chaosctl.analysis.history.membership import is_possible_quorum
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow, Operation
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
 
 
 class PromiseKept:
@@ -126,7 +126,7 @@ class Agreement:
     learns B. It also fails if one learner learns two different values.
     """
 
-    harm = Harm("two values chosen", is_main=False)
+    anomaly = Anomaly("two values chosen", is_main=False)
     rank = Rank.DATA
     timing = Timing.NO_ORDER
     needs = ()

@@ -26,7 +26,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
 from chaosctl.support.units import to_ns
 
 TaskId = str
@@ -39,7 +39,7 @@ _Proof = Operation | TaskAccepted
 class NoTaskLost:
     """At the end, every acknowledged or accepted task is completed."""
 
-    harm = Harm("task lost", counted_as=MISSING_WRITES)
+    anomaly = Anomaly("task lost", counted_as=MISSING_WRITES)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("task"), CompleteRun())
@@ -67,7 +67,7 @@ class OneEffectATask:
     while a node records the result of the second.
     """
 
-    harm = Harm("effect applied twice")
+    anomaly = Anomaly("effect applied twice")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Sent("task"),)

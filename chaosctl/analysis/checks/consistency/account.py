@@ -30,7 +30,16 @@ from chaosctl.analysis.history.event_types.storage import Discarded, EntriesSave
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import (
+    Anomaly,
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Rank,
+    passed,
+    violated,
+)
 
 ENTRY_OPERATIONS = ("deposit", "withdraw")
 MAX_SHOWN_LOST_ENTRIES = 5
@@ -39,7 +48,7 @@ MAX_SHOWN_LOST_ENTRIES = 5
 class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
-    harm = Harm("write lost", counted_as=MISSING_WRITES, is_main=False)
+    anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
@@ -92,7 +101,7 @@ class AcknowledgedCopied:
 class StatementOrder:
     """Every response matches the order of the final statement: the account was linearizable."""
 
-    harm = Harm("incorrect response", counted_as=MISSED_WRITES, is_main=False)
+    anomaly = Anomaly("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("statement"), CompleteRun())
 
@@ -121,7 +130,7 @@ class StatementOrder:
 class NeverOverdrawn:
     """Clients never withdraw more than the opening balance and all deposits."""
 
-    harm = Harm("account overdrawn", is_main=False)
+    anomaly = Anomaly("account overdrawn", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("withdraw"),)

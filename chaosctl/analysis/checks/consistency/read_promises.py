@@ -28,8 +28,8 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility.registers import eventually_lost, split_key_value
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
-    Harm,
     Rank,
     most_severe,
     passed,
@@ -47,7 +47,7 @@ class CacheReads:
     return 2 or nothing, but not 1.
     """
 
-    harm = Harm("incorrect response", is_main=False)
+    anomaly = Anomaly("incorrect response", is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())
@@ -73,7 +73,7 @@ class EventualReads:
     - With `promise = "cache"`, the only rule is that reads return written values.
     """
 
-    harm = Harm("incorrect response", counted_as=MISSING_WRITES, is_main=False)
+    anomaly = Anomaly("incorrect response", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("write"), Succeeded("read"), CompleteRun())

@@ -34,9 +34,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.registers import encoded_siblings, final_values, with_ancestors
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     Damage,
-    Harm,
     Rank,
     most_severe,
     passed,
@@ -47,7 +47,7 @@ from chaosctl.analysis.verdict.result import (
 class Convergence:
     """At the end, all nodes return the same value for each key."""
 
-    harm = Harm("permanent divergence", is_main=False)
+    anomaly = Anomaly("permanent divergence", is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
 
@@ -79,7 +79,7 @@ class NoLostUpdate:
     - Register: a value may disappear only if the store reports that a write replaced it (event `replaced`).
     """
 
-    harm = Harm("write lost", counted_as=MISSING_WRITES, is_main=False)
+    anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
@@ -112,7 +112,7 @@ class NoLostUpdate:
 class NoResurrection:
     """A removed element never reappears."""
 
-    harm = Harm("resurrected element", is_main=False)
+    anomaly = Anomaly("resurrected element", is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Succeeded("remove"), CompleteRun())

@@ -31,7 +31,7 @@ from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, passed, violated
 
 READS = ("read", "get")
 
@@ -127,7 +127,7 @@ class SessionGuarantee:
 class ReadYourWrites(SessionGuarantee):
     """A client reads its own acknowledged writes, or newer values."""
 
-    harm = Harm("read-your-writes violation", is_main=False)
+    anomaly = Anomaly("read-your-writes violation", is_main=False)
     guarantee_text = "every process read its own writes"
     damage_text = "older than the client's own write"
 
@@ -147,7 +147,7 @@ class MonotonicReads(SessionGuarantee):
     If 2 has replaced 1, a client that has read 2 must not read 1 afterwards. Another client still may.
     """
 
-    harm = Harm("non-monotonic read", is_main=False)
+    anomaly = Anomaly("non-monotonic read", is_main=False)
     guarantee_text = "no process read anything older than before"
     damage_text = "older than the client's earlier read"
 

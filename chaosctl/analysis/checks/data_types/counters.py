@@ -26,8 +26,8 @@ from chaosctl.analysis.checks.final_reads import (
 from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_final_reads
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads, too_few_responses
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, ComparedValue, Rank, passed, violated
 
 MAX_SUMS = 100_000
 """Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
@@ -40,7 +40,7 @@ class CounterSums:
     between the lowest and the highest sum of the adds that were sent by then.
     """
 
-    harm = Harm("incorrect response", counted_as=MISSING_WRITES, is_main=False)
+    anomaly = Anomaly("incorrect response", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Sent("read"), CompleteRun())
@@ -60,7 +60,7 @@ class CounterSums:
 class CounterCurrent:
     """A read of a grow-only counter includes every add that was acknowledged or read before."""
 
-    harm = Harm("incorrect response", counted_as=MISSED_WRITES, is_main=False)
+    anomaly = Anomaly("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("add"), Succeeded("read"))
@@ -117,7 +117,7 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
     counts = {"adds": len(adds), "reads": len(reads)}
     if possible_sums is None:
         why = f"Indeterminate adds allow more than {MAX_SUMS} sums: too many to compare."
-        return too_few_answers(recording, why, **counts)
+        return too_few_responses(recording, why, **counts)
 
     for read in finals:
         if read.result not in possible_sums:

@@ -37,7 +37,7 @@ from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import still_settling
-from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, passed, violated
 
 MAX_SHOWN_OFFSETS = 10
 
@@ -56,7 +56,7 @@ class Kafka:
     If a message was sent after another one was acknowledged, its offset must be higher.
     """
 
-    harm = Harm("message lost or skipped", counted_as=MISSING_WRITES)
+    anomaly = Anomaly("message lost or skipped", counted_as=MISSING_WRITES)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("send"), Succeeded("poll"), CompleteRun())
     compares_final_reads = True

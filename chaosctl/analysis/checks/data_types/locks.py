@@ -25,9 +25,9 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     Evidence,
-    Harm,
     Rank,
     passed,
     untested,
@@ -47,7 +47,7 @@ class MutualExclusion:
     expires.
     """
 
-    harm = Harm("lock held twice")
+    anomaly = Anomaly("lock held twice")
     rank = Rank.DATA
     timing = Timing.TRUE_TIMES  # A lease ends after a duration.
     needs = (Succeeded("acquire"),)

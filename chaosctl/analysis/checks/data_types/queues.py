@@ -37,12 +37,12 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent, Succeeded
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.advice import too_few_answers, too_few_operations
+from chaosctl.analysis.verdict.advice import too_few_operations, too_few_responses
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     Damage,
     Evidence,
-    Harm,
     Rank,
     passed,
     untested,
@@ -61,7 +61,7 @@ class TotalQueue:
     error or with one that says only this, such as `empty`. Initial messages count as acknowledged.
     """
 
-    harm = Harm("lost or unexpected message", counted_as=("lost-writes",), is_main=False)
+    anomaly = Anomaly("lost or unexpected message", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN  # A message may still come out after a dequeue has found the queue empty.
     needs = (Sent("enqueue"), CompleteRun())
@@ -92,7 +92,7 @@ class FifoQueue(TotalQueue):
     If the order depends on which of several identical messages a client received, the result may be unknown.
     """
 
-    harm = Harm("message lost, duplicated or reordered", counted_as=("lost-writes",), is_main=False)
+    anomaly = Anomaly("message lost, duplicated or reordered", counted_as=("lost-writes",), is_main=False)
 
     def find_violation(self, tally: "QueueTally") -> CheckResult | None:
         if violation := super().find_violation(tally):
@@ -112,7 +112,7 @@ class FifoQueue(TotalQueue):
 class SingleDelivery:
     """No message is dequeued twice."""
 
-    harm = Harm("message delivered twice", is_main=False)
+    anomaly = Anomaly("message delivered twice", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("enqueue"), Succeeded("dequeue", "drain"))
@@ -336,7 +336,7 @@ def _judge_completeness(recording: Recording, queues: list[_QueueHistory], tally
     if any(queue.missing_from_empty_queue for queue in queues):
         unanswered = sum(queue.unanswered_dequeue_count for queue in queues)
         why = f"Missing messages: {missing}. Indeterminate dequeues ({unanswered}) may have consumed them."
-        return too_few_answers(recording, why)
+        return too_few_responses(recording, why)
     if missing:
         reason = f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty."
         return untested(reason).with_advice("Dequeue until it is empty.")

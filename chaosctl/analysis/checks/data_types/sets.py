@@ -31,7 +31,7 @@ from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import still_settling, too_few_final_reads, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
 from chaosctl.support.units import NS_PER_MS
 
 ADD_OPERATIONS = ("add", "broadcast")
@@ -59,7 +59,7 @@ class SetFull:
     the last such read. To forbid stale reads, use `linearizable`.
     """
 
-    harm = Harm("incorrect response", counted_as=MISSING_WRITES, is_main=False)
+    anomaly = Anomaly("incorrect response", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
     timing = Timing.GLOBAL_ORDER
     needs = (Sent("add", "broadcast"), Sent("read"), CompleteRun())

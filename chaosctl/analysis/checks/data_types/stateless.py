@@ -15,7 +15,7 @@ from chaosctl.analysis.history.calls import Call, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, Rank, passed, violated
 
 MAX_SHOWN_ANSWERS = 5
 
@@ -23,7 +23,7 @@ MAX_SHOWN_ANSWERS = 5
 class Echo:
     """Each `echo` returns the text that was sent."""
 
-    harm = Harm("incorrect response", is_main=False)
+    anomaly = Anomaly("incorrect response", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("echo"),)
@@ -45,7 +45,7 @@ class Echo:
 class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
-    harm = Harm("duplicate ID")
+    anomaly = Anomaly("duplicate ID")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Succeeded("generate"),)

@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.damage import MISSED_WRITES
 from chaosctl.analysis.checks.evidence import caller_name, count_text
 from chaosctl.analysis.checks.isolation.cycles import cycles_of
 from chaosctl.analysis.checks.isolation.graph import RW_KINDS, EdgeKind
-from chaosctl.analysis.checks.isolation.inference import Anomaly, Inference
+from chaosctl.analysis.checks.isolation.inference import Inference, IsolationAnomaly
 from chaosctl.analysis.checks.isolation.levels import LEVELS, Order
 from chaosctl.analysis.checks.isolation.list_append import ListAppend
 from chaosctl.analysis.checks.isolation.rw_register import RwRegister
@@ -37,10 +37,10 @@ from chaosctl.analysis.history.files.findings import Cycle, CycleStep
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     Damage,
     Evidence,
-    Harm,
     Verdict,
     passed,
     untested,
@@ -80,7 +80,7 @@ class Isolation:
         self.level_name = level_name
         # Only a level that respects real time forbids a read to miss an acknowledged write.
         forbidden = MISSED_WRITES if LEVELS[level_name].order is Order.REALTIME else ()
-        self.harm = Harm("forbidden isolation anomaly", counted_as=forbidden, is_main=False)
+        self.anomaly = Anomaly("forbidden isolation anomaly", counted_as=forbidden, is_main=False)
 
     def judge(self, recording: Recording) -> CheckResult:
         try:
@@ -126,9 +126,9 @@ class Isolation:
 # The report of a violation.
 
 
-def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
+def _report_anomalies(inference: Inference, anomalies: list[IsolationAnomaly]) -> CheckResult:
     """Report the smallest example of each anomaly, and attach the most severe cycle for the drawing."""
-    by_name: dict[str, list[Anomaly]] = {}
+    by_name: dict[str, list[IsolationAnomaly]] = {}
     for anomaly in anomalies:
         by_name.setdefault(anomaly.name, []).append(anomaly)
     examples = [min(group, key=lambda anomaly: (len(anomaly.txns), anomaly.txns)) for group in by_name.values()]
@@ -151,7 +151,7 @@ def _report_anomalies(inference: Inference, anomalies: list[Anomaly]) -> CheckRe
     return finding.about("operation", first_row).with_damage(_damage_of(inference, alike))
 
 
-def _damage_of(inference: Inference, anomalies: list[Anomaly]) -> Damage:
+def _damage_of(inference: Inference, anomalies: list[IsolationAnomaly]) -> Damage:
     """Count the transactions in these anomalies of one kind. It is a lower bound, as we do not seek every cycle."""
     numbers = set(chain.from_iterable(anomaly.txns for anomaly in anomalies))
     times_ns = (inference.txns[number].call.invoked.time for number in numbers)
@@ -160,7 +160,7 @@ def _damage_of(inference: Inference, anomalies: list[Anomaly]) -> Damage:
     return replace(damage, is_lower_bound=True)
 
 
-def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
+def _evidence(inference: Inference, anomaly: IsolationAnomaly) -> list[Evidence]:
     """Describe an anomaly: its transactions, and the reason for each edge."""
     names = anomaly.short_names
     evidence = []
@@ -177,7 +177,7 @@ def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
     return evidence
 
 
-def _cycle_diagram(inference: Inference, anomaly: Anomaly) -> Cycle:
+def _cycle_diagram(inference: Inference, anomaly: IsolationAnomaly) -> Cycle:
     """Return the data for the drawing, which names each transaction by the row of its invocation."""
     names = anomaly.short_names
     steps = [

@@ -28,7 +28,7 @@ from chaosctl.analysis.checks.isolation.graph import (
     Graph,
     kinds_up_to,
 )
-from chaosctl.analysis.checks.isolation.inference import Anomaly
+from chaosctl.analysis.checks.isolation.inference import IsolationAnomaly
 from chaosctl.analysis.checks.isolation.levels import Level, Order
 from chaosctl.analysis.checks.isolation.txns import TxnNumber
 from chaosctl.analysis.checks.isolation.view import PathFinder, View
@@ -43,7 +43,7 @@ MIN_CYCLE_LENGTH = 2
 """The graph has no self-loops, so a search can stop at a cycle of this length."""
 
 
-def cycles_of(graph: Graph, level: Level) -> list[Anomaly]:
+def cycles_of(graph: Graph, level: Level) -> list[IsolationAnomaly]:
     """Return the most severe forbidden cycle of each component.
 
     The search first uses only the dependencies, then adds session order, and then real time, as far as the level
@@ -53,7 +53,7 @@ def cycles_of(graph: Graph, level: Level) -> list[Anomaly]:
     if not suspects:
         return []
 
-    anomalies: list[Anomaly] = []
+    anomalies: list[IsolationAnomaly] = []
     sought_names = set(level.forbids)  # A type that a weaker order has shown is not sought again.
     reported_txns: set[TxnNumber] = set()  # One anomaly causes less severe cycles around it, which we leave out.
     for order in level.orders:
@@ -115,12 +115,14 @@ def _cycle_types(order: Order) -> list[_CycleType]:
 # A short example of each type.
 
 
-def _example_anomalies(graph: Graph, cycle_type: _CycleType, components: list[list[TxnNumber]]) -> list[Anomaly]:
+def _example_anomalies(
+    graph: Graph, cycle_type: _CycleType, components: list[list[TxnNumber]]
+) -> list[IsolationAnomaly]:
     """Return one cycle of this type for each component that has one."""
     anomalies = []
     for component in components:
         if cycle := _example_cycle(graph, cycle_type, component, budget=MAX_VISITED_EDGES // len(components)):
-            anomaly = Anomaly(
+            anomaly = IsolationAnomaly(
                 kind=_classify(cycle),
                 txns=tuple(edge.before for edge in cycle),
                 edges=tuple(cycle),

@@ -33,7 +33,7 @@ Updaters = dict[tuple[Key, Hashable], list[TxnNumber]]
 
 
 @dataclass(frozen=True)
-class Anomaly:
+class IsolationAnomaly:
     """One occurrence of an anomaly. Reports call its transactions T1, T2 and so on, in the order of `txns`."""
 
     kind: str
@@ -96,7 +96,7 @@ class Inference(ABC):
     def __init__(self, txns: list[Txn]) -> None:
         self.txns = txns
         self.graph = Graph(txns)
-        self.anomalies: list[Anomaly] = []
+        self.anomalies: list[IsolationAnomaly] = []
         """Those that are not cycles."""
         self.read_count = 0
         """Number of reads that were compared."""
@@ -128,7 +128,7 @@ class Inference(ABC):
 
     def report(self, kind: str, explanation: str, *txns: TxnNumber) -> None:
         """Record an anomaly that is not a cycle. `explanation` calls the first of `txns` T1, and the second T2."""
-        self.anomalies.append(Anomaly(kind, txns, explanation))
+        self.anomalies.append(IsolationAnomaly(kind, txns, explanation))
 
     def report_lost_updates(self, updaters: Updaters) -> None:
         """Report each version that several transactions replaced: the last overwrote a value that it never saw."""

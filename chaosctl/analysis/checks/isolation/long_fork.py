@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Harm, passed, untested, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, passed, untested, violated
 
 UNWRITTEN = (None, ())
 """The value of a register, and of a list, that was never written."""
@@ -35,7 +35,7 @@ class LongFork:
     Parallel snapshot isolation does not guarantee this, but snapshot isolation does.
     """
 
-    harm = Harm("forbidden isolation anomaly", is_main=False)
+    anomaly = Anomaly("forbidden isolation anomaly", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Succeeded("txn"), CompleteRun())
 

@@ -32,8 +32,8 @@ from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.values import hashable
 from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.verdict.advice import not_applicable, too_few_answers, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Harm, passed, untested
+from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, too_few_responses
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, passed, untested
 from chaosctl.support.units import END_OF_TIME
 
 BUDGETS = (1_000, 30_000, 500_000)
@@ -67,7 +67,7 @@ class Linearizable:
     - log: `append`, `read`
     """
 
-    harm = Harm("incorrect response", counted_as=MISSED_WRITES, is_main=False)
+    anomaly = Anomaly("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Sent(), CompleteRun())
 
@@ -82,7 +82,7 @@ class Linearizable:
             names = ", ".join(sorted({call.invoked.f for call in calls}))
             return not_applicable(recording, f"chaosctl has no model for these operations: {names}.")
         if all(call.outcome != "ok" for call in calls):
-            return too_few_answers(recording, "No operation succeeded.")
+            return too_few_responses(recording, "No operation succeeded.")
 
         return judge_objects(recording, objects_of(calls, model), model)
 
@@ -101,7 +101,7 @@ def judge_objects(
     models_by_key = initial_models(objects, model, recording.info)  # They differ only in the initial value.
     operations = {key: object_operations(calls, model) for key, calls in objects.items()}
     operation_count = sum(map(len, operations.values()))
-    answer_count = sum(_count_compared(objects[key], operations[key], models_by_key[key]) for key in objects)
+    result_count = sum(_count_compared(objects[key], operations[key], models_by_key[key]) for key in objects)
 
     undecided = dict(operations)
     remaining_budget = MAX_TOTAL_CONFIGURATIONS
@@ -126,10 +126,10 @@ def judge_objects(
             f"The search for a linearization was too large ({budgets[-1]} configurations or out of memory): {keys}."
         )
         return untested(reason).with_advice("Use fewer clients or more keys.")
-    if not answer_count:  # No answer could have been wrong, for example because clients only wrote.
+    if not result_count:  # No answer could have been wrong, for example because clients only wrote.
         return too_few_operations(recording, _why_nothing_compared(model), operations=operation_count)
-    why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(answer_count, 'response')}."
-    return passed(why, answers=answer_count, operations=operation_count, keys=len(objects))
+    why = f"One order of {count_text(operation_count, 'operation')} explains {count_text(result_count, 'response')}."
+    return passed(why, answers=result_count, operations=operation_count, keys=len(objects))
 
 
 def _earliest(

@@ -106,7 +106,7 @@ def _absences_without_service(recording: Recording) -> Iterator[_Absence]:
         others = set(info.service.peers) - away
         attempts = _calls_sent_to(recording, others, in_effect_ns, end_ns)
         # A client may have failed over to a node that is away, or got its answer after the fault. Neither counts.
-        has_served = any(call.is_answered and call.node in others and call.ended_ns <= end_ns for call in attempts)
+        has_served = any(call.has_result and call.node in others and call.ended_ns <= end_ns for call in attempts)
         if len(attempts) >= MIN_ATTEMPTS and not has_served:
             asked_until_ns = min(end_ns, max(call.ended_ns for call in attempts))
             yield _Absence(start_ns, asked_until_ns, fault, away)

@@ -18,7 +18,7 @@ from chaosctl.analysis.history.event_types.storage import AnsweredEarly
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Evidence, passed, violated
 
 MIN_IGNORED_REQUESTS = 3
 """`Answers` fails only if one node has ignored at least this many requests."""
@@ -31,7 +31,7 @@ class Answers:
     be waiting for a peer.
     """
 
-    harm = Harm("ignored request", is_outage=True)
+    anomaly = Anomaly("ignored request", is_outage=True)
     timing = Timing.END_OF_RUN  # An open request may still get its answer.
     needs = (Sent(),)
 

@@ -19,7 +19,7 @@ from statistics import median
 
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnservedOperation
+from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import Phases
@@ -142,16 +142,16 @@ def _overload_advice(recording: Recording) -> str | None:
     return f"Before any fault, {timeouts} of {len(calls)} operations timed out. Reduce {load_key(recording)}."
 
 
-def _always_timed_out(recording: Recording, operation: UnservedOperation) -> bool:
+def _always_timed_out(recording: Recording, operation: UnavailableOperation) -> bool:
     """Return whether the operation timed out, and no call of its kind got an answer in the whole run.
 
     If the history has no call of this kind, we look at the calls of all kinds instead.
     """
     calls = calls_of(recording, operation.kind) or calls_of(recording)
-    return operation.error == "net-timeout" and not any(call.is_answered for call in calls)
+    return operation.error == "net-timeout" and not any(call.has_result for call in calls)
 
 
-def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, operation: UnservedOperation) -> bool:
+def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, operation: UnavailableOperation) -> bool:
     """Return whether a lossy network alone can explain the outage.
 
     Each lost attempt costs a whole timeout, so a few unlucky ones can fill the wait. That holds only if chaosctl
@@ -165,7 +165,7 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
 # Wording.
 
 
-def _symptom_text(outage: NotRecovered, worst: UnservedOperation) -> str:
+def _symptom_text(outage: NotRecovered, worst: UnavailableOperation) -> str:
     """Describe the worst operation, with all nodes that fail it alike: "n1, n2 did not serve write"."""
     alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
     nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
@@ -183,7 +183,7 @@ def _symptom_text(outage: NotRecovered, worst: UnservedOperation) -> str:
             return worst.error  # It is a whole clause, such as "n2 did not name the leader".
 
 
-def _outage_text(recording: Recording, outage: NotRecovered, worst: UnservedOperation) -> str:
+def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableOperation) -> str:
     """Say what was not served, for how long chaosctl waited, and whether a restart helped."""
     text = _symptom_text(outage, worst)
 

@@ -5,7 +5,7 @@ Other checks look for wrong answers, which a dead system never gives. This one f
     n1 exits with status 1, although no fault killed it
     n1 restarts after a crash, and hangs before it answers `init`, the first message to every node
     n1 serves writes until its database restarts, and never reconnects (see `outages`)
-    n1 refuses every withdrawal after a pause, although it shows enough money (see `history/refusals.py`)
+    n1 refuses every withdrawal after a pause, although it shows enough money (see `history/rejections.py`)
     a worker takes no job until chaosctl restarts it, or keeps exiting with an error
     a simulated n1 promises to answer or refuse each request, and does neither (see `ignored_requests`)
 
@@ -33,8 +33,8 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.events import events_of, last_event_ns
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.refusals import lasting_refusals
-from chaosctl.analysis.verdict.advice import error_text, too_few_answers
+from chaosctl.analysis.history.rejections import persistent_rejections
+from chaosctl.analysis.verdict.advice import error_text, too_few_responses
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
@@ -53,7 +53,7 @@ class Progress:
     - No program stays stuck until it is restarted, or keeps exiting with an error.
     - No node or account keeps rejecting withdrawals, transfers or orders although reads show enough money and goods.
 
-    A follower may reject requests that its leader serves, unless its pattern's roles are `AlwaysAnswering`, as all
+    A follower may reject requests that its leader serves, unless its pattern's roles are `AlwaysResponding`, as all
     built-in ones are. In a simulation, such a node must also serve or reject every request that it receives, even in a
     partition.
 
@@ -76,8 +76,8 @@ class Progress:
             if finding := find(recording):
                 return finding
 
-        if recording.info.load.has_clients and not any(call.is_answered for call in calls_of(recording)):
-            return too_few_answers(recording, "No operation succeeded on any node.")
+        if recording.info.load.has_clients and not any(call.has_result for call in calls_of(recording)):
+            return too_few_responses(recording, "No operation succeeded on any node.")
         refusing = {node for node in damaged_nodes(recording) if failed_final_reads(recording, node)}
         if excused := sorted(refusing | nodes_that_stayed_down(recording)):
             return passed(f"The system was available at the end, except for {', '.join(excused)} (corrupted file).")
@@ -173,7 +173,7 @@ def _find_silent_node(recording: Recording) -> CheckResult | None:
     """Find a simulated node that was running, and broke its promise to answer each request."""
     # An ignored request makes its client time out. Without a timeout, we need not search the message log.
     has_timeouts = any(call.error == "net-timeout" for call in calls_of(recording))
-    if not (recording.info.contract.always_answers and recording.info.setup.is_simulated and has_timeouts):
+    if not (recording.info.contract.always_responds and recording.info.setup.is_simulated and has_timeouts):
         return None
     ignored = ignored_in_simulation(recording)
     return report_ignored_requests(recording, ignored, although="it was running") if ignored else None
@@ -181,7 +181,7 @@ def _find_silent_node(recording: Recording) -> CheckResult | None:
 
 def _find_lasting_refusal(recording: Recording) -> CheckResult | None:
     """Find a node or an account whose withdrawals, transfers or orders keep being refused despite enough balance."""
-    lasting = [series for series in lasting_refusals(recording) if series.node not in damaged_nodes(recording)]
+    lasting = [series for series in persistent_rejections(recording) if series.node not in damaged_nodes(recording)]
     if not lasting:
         return None
     calls, node, account = lasting[0]

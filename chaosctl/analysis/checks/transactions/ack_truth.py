@@ -46,11 +46,11 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import DistributedTransaction, settled_by_ns, transactions_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     most_severe,
     overdue,
     passed,
@@ -65,7 +65,7 @@ class AckTruth:
     do not report their transactions, chaosctl compares the final balances with the responses that clients received.
     """
 
-    harm = Harm("incorrect response", is_main=False)
+    anomaly = Anomaly("incorrect response", is_main=False)
     timing = Timing.NODE_ORDER
     needs = (Sent(), CompleteRun())
 
@@ -139,7 +139,7 @@ def _find_too_few_commits(
     acknowledged = [call for call in calls if call.outcome == "ok"]
     incomplete = [transaction for transaction in transactions if not transaction.is_committed]
     committed_count = len(transactions) - len(incomplete)
-    under_way_count = sum(transaction.is_under_way(settled_ns) for transaction in incomplete)
+    under_way_count = sum(transaction.is_in_flight(settled_ns) for transaction in incomplete)
     if len(acknowledged) <= committed_count + under_way_count:
         return None
 

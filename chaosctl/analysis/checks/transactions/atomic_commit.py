@@ -58,11 +58,11 @@ from chaosctl.analysis.history.transactions import (
 )
 from chaosctl.analysis.verdict.advice import still_settling, too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     Rank,
     Verdict,
     overdue,
@@ -79,7 +79,7 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
-    harm = Harm("partial commit")
+    anomaly = Anomaly("partial commit")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())
@@ -113,7 +113,7 @@ class AtomicCommit:
 class SingleEffect:
     """Each participant commits a transaction at most once, even if it receives a duplicate request."""
 
-    harm = Harm("effect applied twice")
+    anomaly = Anomaly("effect applied twice")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("committed"),)

@@ -54,11 +54,11 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import last_activity_ns, settled_by_ns, transactions_of, transfer_id_of
 from chaosctl.analysis.verdict.advice import not_applicable, still_settling, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     Rank,
     most_severe,
     passed,
@@ -73,7 +73,7 @@ class Conservation:
     In a history without audits, such as one of Jepsen's bank test, all reads of all accounts must have the same total.
     """
 
-    harm = Harm("money or goods lost or created")
+    anomaly = Anomaly("money or goods lost or created")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Succeeded("audit", "read"), CompleteRun())
@@ -81,7 +81,7 @@ class Conservation:
     def judge(self, recording: Recording) -> CheckResult:
         result = self._compare_totals(recording)
         has_only_money = recording.info.workload == "bank"
-        return replace(result, harm=Harm("money lost or created")) if has_only_money else result
+        return replace(result, anomaly=Anomaly("money lost or created")) if has_only_money else result
 
     def _compare_totals(self, recording: Recording) -> CheckResult:
         if not calls_of(recording, "audit"):

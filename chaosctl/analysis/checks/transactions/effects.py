@@ -37,11 +37,11 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     overdue,
     passed,
     untested,
@@ -62,7 +62,7 @@ class Effects:
     after the `deadline`.
     """
 
-    harm = Harm("work lost or duplicated", counted_as=("lost-writes",), is_main=False)
+    anomaly = Anomaly("work lost or duplicated", counted_as=("lost-writes",), is_main=False)
     timing = Timing.END_OF_RUN
     needs = (Sent(), CompleteRun())
 

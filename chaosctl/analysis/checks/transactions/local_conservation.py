@@ -43,7 +43,16 @@ from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.event_types.transactions import Effects
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
-from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, Harm, Rank, passed, violated
+from chaosctl.analysis.verdict.result import (
+    Anomaly,
+    CheckResult,
+    ComparedValue,
+    Damage,
+    Evidence,
+    Rank,
+    passed,
+    violated,
+)
 
 MAX_CONCURRENT_COMMITS = 10
 """An audit with more concurrent commits is skipped, because every subset of them must be tried."""
@@ -82,7 +91,7 @@ class LocalConservation:
 class NoOverdraft:
     """No account balance is ever below zero."""
 
-    harm = Harm("account overdrawn", is_main=False)
+    anomaly = Anomaly("account overdrawn", is_main=False)
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = ()

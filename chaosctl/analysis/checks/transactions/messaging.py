@@ -40,10 +40,10 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     Damage,
     Evidence,
-    Harm,
     Rank,
     overdue,
     passed,
@@ -99,7 +99,7 @@ class NothingLeft:
 class AcknowledgedMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
-    harm = Harm("message lost", counted_as=("lost-writes",), is_main=False)
+    anomaly = Anomaly("message lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("message_acknowledged"), CompleteRun())

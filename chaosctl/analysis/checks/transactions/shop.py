@@ -45,11 +45,11 @@ from chaosctl.analysis.verdict.advice import not_applicable, too_few_final_reads
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     ComparedValue,
     Damage,
     Evidence,
-    Harm,
     Rank,
     most_severe,
     passed,
@@ -66,7 +66,7 @@ CLOCK_DRIFT_FACTOR = 1.1
 class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
-    harm = Harm("order lost", counted_as=MISSING_WRITES)
+    anomaly = Anomaly("order lost", counted_as=MISSING_WRITES)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("books"), Succeeded("order"), CompleteRun())
@@ -111,7 +111,7 @@ class OrdersSettled:
 class SoldOnce:
     """No order is sold or charged twice."""
 
-    harm = Harm("effect applied twice")
+    anomaly = Anomaly("effect applied twice")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)
@@ -131,7 +131,7 @@ class SoldOnce:
 class NeverOversold:
     """No item is sold more often than it was in stock."""
 
-    harm = Harm("item oversold")
+    anomaly = Anomaly("item oversold")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)

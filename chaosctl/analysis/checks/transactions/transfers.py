@@ -35,9 +35,9 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import branches_of, last_activity_ns, settled_by_ns, transfer_id_of
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import (
+    Anomaly,
     CheckResult,
     Damage,
-    Harm,
     Rank,
     most_severe,
     overdue,
@@ -49,7 +49,7 @@ from chaosctl.analysis.verdict.result import (
 class EventualAtomicity:
     """At the end, each transfer from before the grace period is either complete or compensated."""
 
-    harm = Harm("partial commit")
+    anomaly = Anomaly("partial commit")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("committed"), CompleteRun())

@@ -328,11 +328,11 @@ OutageSymptom = Literal["fails", "refuses", "exits", "unsettled"]
 - "refuses": a node refuses every operation of one kind.
 - "exits": a node keeps exiting with an error.
 - "unsettled": the nodes have not agreed on a single leader. This concerns no particular node, so
-  `UnservedOperation.node` is empty, and its `error` is a whole clause such as "n2 did not name the leader".
+  `UnavailableOperation.node` is empty, and its `error` is a whole clause such as "n2 did not name the leader".
 """
 
 
-class UnservedOperation(msgspec.Struct, frozen=True):
+class UnavailableOperation(msgspec.Struct, frozen=True):
     """A kind of operation that a node still did not serve after a fault. The event `not_recovered` lists these."""
 
     node: str
@@ -354,7 +354,7 @@ class NotRecovered(RunnerEvent):
     since_ns: int
     """When the wait began."""
     timeout_ns: int
-    unserved: list[UnservedOperation]
+    unserved: list[UnavailableOperation]
     """The operations that still did not succeed."""
     until_ns: int
     """When the wait ended. The event itself may be later, because the runner may first try a restart."""

@@ -112,22 +112,22 @@ class Cycle(msgspec.Struct, kw_only=True):
 
 
 class Rank(IntEnum):
-    """The order in which reports show failed checks: damaged data, a violated rule of the protocol, missing progress."""
+    """The order in which reports show failed checks: damaged data, a protocol violation, missing progress."""
 
     DATA = 0
     PROTOCOL = 1
     PROGRESS = 2
 
 
-CountedHarm = Literal["lost-writes", "unreplicated-writes", "stale-reads"]
+CountedAnomaly = Literal["lost-writes", "unreplicated-writes", "stale-reads"]
 """The kinds of damage that a run counts, whether or not a check forbids them.
 
 Each is the name of a metric, except "unreplicated-writes": those that the leader has at the end, and a replica lacks.
 """
 
 
-class Harm(msgspec.Struct, frozen=True):
-    """The anomaly that a passing check rules out. A check declares it as `harm = Harm("lock held twice")`.
+class Anomaly(msgspec.Struct, frozen=True):
+    """The anomaly that a passing check rules out. A check declares it as `anomaly = Anomaly("lock held twice")`.
 
     It does not describe a failure, because one check can fail in several ways. Each finding states its own `Damage`.
     """
@@ -159,7 +159,7 @@ class Damage(msgspec.Struct, frozen=True):
     """Whether more may be affected, for example because the check stops at its first counterexample."""
     times_ns: tuple[int, ...] = ()
     """When the cases happened, if the run shows that. For a lost write, this is the time of its acknowledgement."""
-    counted_as: tuple[CountedHarm, ...] = ()
+    counted_as: tuple[CountedAnomaly, ...] = ()
     """The counts that include this damage. If the check forbids one that is above 0, reports give it instead."""
 
     @classmethod
@@ -170,7 +170,7 @@ class Damage(msgspec.Struct, frozen=True):
         effect: str,
         *,
         out_of: int | None = None,
-        counted_as: tuple[CountedHarm, ...] = (),
+        counted_as: tuple[CountedAnomaly, ...] = (),
     ) -> "Damage":
         """Return the damage that has one case at each of these times. Very long lists of times are downsampled."""
         ordered = sorted(times_ns)
@@ -267,12 +267,12 @@ class CheckResult(msgspec.Struct, frozen=True):
 
     # What reports need to know about the impact.
     damage: tuple[Damage, ...] = ()
-    """What this finding has damaged. It is empty if only a rule of the protocol was violated, or progress is missing."""
+    """What this finding has damaged. It is empty if only a protocol invariant was violated, or progress is missing."""
     incident: Incident | None = None
     """What `why` and the evidence are about, if that has an ID."""
     comparison: ComparedData | None = None
     """The expected and the actual data, if the finding has such values."""
-    harm: Harm | None = None
+    anomaly: Anomaly | None = None
     """The anomaly that a pass of this check rules out, if the check declares that."""
     tells_loss: bool = False
     """Whether `why` and the evidence already describe lost writes, so that reports need not describe them again."""

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import UnservedOperation
+from chaosctl.analysis.history.event_types.runner import UnavailableOperation
 from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import AFTERMATH_NS, Harness
 from chaosctl.applications.execution.injection.attempts import Attempts
@@ -91,7 +91,7 @@ class LateWork:
             )
         return self._last_look.observation, replace(self._last_look.outcome, outage=outage)
 
-    async def _unserved_after(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def _unserved_after(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Wait once for the trial's work. `Recovery.find_outage` calls this, up to three times.
 
         Returns one failure if work is missing and still pending after a full wait. `Recovery` then waits again, and
@@ -114,7 +114,7 @@ class LateWork:
         self.futile_waits.add(last.key)
         if last.advice.is_work_missing and last.outcome.pending and not last.outcome.is_cut_short:
             self._while_stuck = last.observation
-            return [UnservedOperation("The application", "a request completely", last.outcome.pending)]
+            return [UnavailableOperation("The application", "a request completely", last.outcome.pending)]
         return []
 
     async def _look(self, previous: Waiting) -> _Look:

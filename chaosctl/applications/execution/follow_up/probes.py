@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import UnservedOperation
+from chaosctl.analysis.history.event_types.runner import UnavailableOperation
 from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep, WorkWait
 from chaosctl.applications.records.trials import Outage, Trial
@@ -80,7 +80,7 @@ class Probes:
         is_proven = failure.is_required and not is_hasty
         return ProbeResult(Outage(what=what, did_restart_help=did_restart_help, is_proven=is_proven))
 
-    async def _unserved_after(self, timeout_ns: int) -> list[UnservedOperation]:
+    async def _unserved_after(self, timeout_ns: int) -> list[UnavailableOperation]:
         """Send rounds of probes until all pass. Return the failures that remain at the timeout.
 
         A failure `is_required` if a healthy application would have served the probe, so that it proves an outage.
@@ -135,7 +135,7 @@ class Probes:
                 break
         await self.let_backlog_drain()
 
-    async def _send_round(self, step_timeout_ns: int) -> list[UnservedOperation]:
+    async def _send_round(self, step_timeout_ns: int) -> list[UnavailableOperation]:
         """Probe each scenario, and return how they fail."""
         unserved = []
         for step in self._last_steps:
@@ -148,7 +148,9 @@ class Probes:
                 # Trials send so many requests that a healthy application may sell out.
                 may_be_healthy = error.is_late_work or error.is_refusal
                 kind = "new requests completely" if error.is_late_work else "new requests"
-                unserved.append(UnservedOperation("The application", kind, str(error), is_required=not may_be_healthy))
+                unserved.append(
+                    UnavailableOperation("The application", kind, str(error), is_required=not may_be_healthy)
+                )
         return unserved
 
     async def _probe(self, step: ScenarioStep, replica: int, work_wait: WorkWait) -> ObservedRun | None:

@@ -21,7 +21,15 @@ arbiter.py. leader.py is what a supervisor does while it leads, and protocol.py 
 from collections.abc import Iterator
 
 from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
-from chaosctl.node.pattern import CRASH_RECOVERY, STANDBY_WORDS, AlwaysAnswering, Pattern, Placement, Variants, majority
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    STANDBY_WORDS,
+    AlwaysResponding,
+    Pattern,
+    Placement,
+    Variants,
+    majority,
+)
 from chaosctl.patterns.composite.leader_workers.arbiter import Arbiter
 from chaosctl.patterns.composite.leader_workers.protocol import Assign, Done, LeaderWorkersOptions
 from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
@@ -45,7 +53,7 @@ def fate_of_tasks(played: Played) -> Iterator[CardLine]:
 LEADER_WORKERS = Pattern(
     name="leader-workers",
     summary="A leader assigns tasks to workers. Standby: none, hot or cold, with manual or automatic failover",
-    roles=AlwaysAnswering({"supervisor": Supervisor, "worker": Worker, "arbiter": Arbiter}),
+    roles=AlwaysResponding({"supervisor": Supervisor, "worker": Worker, "arbiter": Arbiter}),
     workloads=("tasks",),
     checks=(
         "no-task-lost",
@@ -63,7 +71,7 @@ LEADER_WORKERS = Pattern(
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,
-    price={"failover-time": "until a node became leader", "tasks-repeated": ""},
+    cost_metrics={"failover-time": "until a node became leader", "tasks-repeated": ""},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",

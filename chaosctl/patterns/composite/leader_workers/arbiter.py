@@ -102,8 +102,8 @@ class Arbiter(Role[LeaderWorkersOptions]):
         """Forward a client's audit to the leader."""
         await self.reply(audit, await self.forward(Review(), AuditOk))
 
-    async def forward(self, request: Message, answer: type[MessageT]) -> MessageT:
+    async def forward(self, request: Message, reply_type: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
         if not self.view.leader:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "nobody leads yet")
-        return await self.rpc(self.view.leader, request, self.timer("request_timeout"), answer)
+        return await self.rpc(self.view.leader, request, self.timer("request_timeout"), reply_type)

@@ -3,7 +3,7 @@
 A node takes the money from its own account and puts a message into a table of the same database, the outbox. Both are
 saved, or neither. A relay reads the table and sends each message until the receiver confirms it. So a message can come
 twice, and the receiver keeps a second table, the inbox, with every message that it has processed. It changes its
-accounts and writes this row in one local transaction too. No node waits with locked rows. The price: between the two
+accounts and writes this row in one local transaction too. No node waits with locked rows. The cost: between the two
 transactions the money is on no account, and every audit can see this.
 
 A transfer has two steps. An order has three: the payment, the stock, the sale. Each receiver puts a message for the
@@ -22,7 +22,7 @@ directly, unless an experiment gives a node the role `broker` (broker.py).
 from collections.abc import Iterator
 
 from chaosctl.node.challenge import CardLine, Challenge, Played, Remedy
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysAnswering, Pattern, Variants, VulnerableStep
+from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysResponding, Pattern, Variants, VulnerableStep
 from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
@@ -106,7 +106,7 @@ WALKTHROUGH = Walkthrough(
 OUTBOX = Pattern(
     name="outbox",
     summary="A local message table: the transfer and its message are saved in one local transaction",
-    roles=AlwaysAnswering({"resource-manager": ResourceManager, "broker": Broker}),
+    roles=AlwaysResponding({"resource-manager": ResourceManager, "broker": Broker}),
     workloads=("bank", "order"),
     checks=(
         "eventual-atomicity",
@@ -137,7 +137,7 @@ OUTBOX = Pattern(
         Delivered: "acknowledged: the sender can stop retrying",
     },
     target_words={"participant": "resource-manager"},
-    price={
+    cost_metrics={
         "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of audits saw a partial transfer",
     },

@@ -33,7 +33,7 @@ MAX_DUE_BEFORE_FAULT_NS = 50 * NS_PER_MS
 def early_calls(recording: Recording, scope: ExcerptScope) -> list[Call]:
     """Return the candidates for the normal example: the first calls answered under the scope's first leader."""
     since_ns = max((term.start_ns for term in terms_of(recording) if term.start_ns < scope.start_ns), default=0)
-    served = [call for call in workload_calls(recording) if call.is_answered and call.invoked.time >= since_ns]
+    served = [call for call in workload_calls(recording) if call.has_result and call.invoked.time >= since_ns]
     return sorted(served, key=lambda call: call.ended_ns)[:MAX_CANDIDATES]
 
 
@@ -53,7 +53,7 @@ class ExampleCalls:
         self._early = early
         self._has_victim = victim is not None
         self._has_evidence = bool(scope.evidence.calls or scope.evidence.event_ids)
-        self._is_harm_shown = self._has_victim or scope.is_of_failure
+        self._is_anomaly_shown = self._has_victim or scope.is_of_failure
 
         start_ns, end_ns = scope.start_ns, scope.end_ns
         workload = workload_calls(recording)
@@ -102,7 +102,7 @@ class ExampleCalls:
 
     def _conflicting_with(self, served: Call) -> Call | None:
         """Return a call that does the same on another side of a partition. If all sides serve, they may disagree."""
-        if self._is_harm_shown or self._failover or self._unserved_candidates:
+        if self._is_anomaly_shown or self._failover or self._unserved_candidates:
             return None
         fault = self._scope.faults[0]
         others = set().union(*(group for group in fault.row.groups if served.node not in group))
@@ -116,7 +116,7 @@ class ExampleCalls:
 
     @cached_property
     def _unserved_candidates(self) -> list[Call]:
-        if self._is_harm_shown or not self._needs_effect_of_fault():
+        if self._is_anomaly_shown or not self._needs_effect_of_fault():
             return []
         since_ns = self._scope.start_ns - MAX_DUE_BEFORE_FAULT_NS
         return [call for call in self._during if not call.is_in_time and call.due_ns > since_ns]

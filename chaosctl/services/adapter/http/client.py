@@ -34,7 +34,7 @@ from urllib.response import addinfourl
 from chaosctl.services.adapter.http.messages import Response, ResponseReader, encode_request
 from chaosctl.services.adapter.in_flight import IN_FLIGHT, SentRequest
 from chaosctl.services.adapter.stopwatch import STOPWATCH
-from chaosctl.services.servers.system import Indeterminate, NoConnection, Refused
+from chaosctl.services.servers.system import Indeterminate, NoConnection, Rejected
 
 MAX_FIRST_ANSWER_MS = 50
 """If a new connection gets no answer in this time, we suspect that the server waits for one of our idle ones."""
@@ -67,7 +67,7 @@ class HttpClient:
     def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Response:
         """Send one request, and return the response.
 
-        Raises Refused if nothing was sent, so that the request certainly had no effect. Raises Indeterminate if no
+        Raises Rejected if nothing was sent, so that the request certainly had no effect. Raises Indeterminate if no
         complete response came, so that it may have had one.
         """
         parts = urlsplit(url)
@@ -81,7 +81,7 @@ class HttpClient:
         try:
             request = encode_request(method, target, all_headers, body)
         except ValueError as error:
-            raise Refused(f"{method} {url}: {error}") from error
+            raise Rejected(f"{method} {url}: {error}") from error
 
         connection = self._take_idle(origin) or _Connection(self.open_socket(origin), self._timeout_s)
         try:
@@ -139,7 +139,7 @@ class HttpClient:
         connection.close()
 
     def open_socket(self, origin: str) -> socket.socket:
-        """Open a connection. Raises Refused."""
+        """Open a connection. Raises Rejected."""
         parts = urlsplit(origin)
         try:
             tls = self._tls if parts.scheme == "https" else None

@@ -1,24 +1,24 @@
 """Decides what the response of an HTTP service means for the operation that a client sent.
 
-An operation that did not succeed raises Refused if it certainly changed nothing, and Indeterminate if it may have
+An operation that did not succeed raises Rejected if it certainly changed nothing, and Indeterminate if it may have
 changed something. The difference matters: the checks blame the service if a refused write shows up later.
 
-By default, the status decides. Refused has three meanings:
+By default, the status decides. Rejected has three meanings:
 
 | response                               | raises                           | meaning                              |
 | -------------------------------------- | -------------------------------- | ------------------------------------ |
 | 2xx                                    | nothing                          | The operation succeeded.             |
-| 421, 429; no connection                | a plain Refused                  | An outage: try another node.         |
-| BAD_REQUEST_STATUSES, such as 404      | RequestMismatch, a Refused       | The file does not fit the service.   |
-| another 4xx but 408, such as 409       | Refused with PRECONDITION_FAILED | A healthy service says "no".         |
+| 421, 429; no connection                | a plain Rejected                  | An outage: try another node.         |
+| BAD_REQUEST_STATUSES, such as 404      | RequestMismatch, a Rejected       | The file does not fit the service.   |
+| another 4xx but 408, such as 409       | Rejected with PRECONDITION_FAILED | A healthy service says "no".         |
 | 3xx, 408, 5xx; no complete answer      | Indeterminate                    | The operation may have been done.    |
 
 The exceptions are 307 and 308, which `session.py` follows to their `Location`. One that still gets here is an outage.
 
 The experiment file can override this table with *matchers*, which describe responses (`matcher.py`). For example,
-`refused = { status = 503, code = "busy" }` makes that response a plain Refused. The first matcher that fits decides:
+`refused = { status = 503, code = "busy" }` makes that response a plain Rejected. The first matcher that fits decides:
 `missing` (nothing is there, which callers ask first), `indeterminate`, `refused`, and then `success`. If a 2xx does not
-match `success`, its body decides between Refused and Indeterminate.
+match `success`, its body decides between Rejected and Indeterminate.
 """
 
 from collections.abc import Callable, Container
@@ -31,7 +31,7 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.json_paths import ABSENT, value_at
 from chaosctl.services.adapter.http.matcher import Alternative
 from chaosctl.services.adapter.http.options import RequestTemplate
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import Indeterminate, Rejected
 
 SUCCESS_STATUSES = range(200, 300)
 
@@ -48,7 +48,7 @@ TRY_AGAIN_STATUSES = frozenset({*REDIRECT_STATUSES, HTTPStatus.MISDIRECTED_REQUE
 """Statuses that tell the client to ask elsewhere or later."""
 
 
-class RequestMismatch(Refused):
+class RequestMismatch(Rejected):
     """A request of the experiment file does not fit the service.
 
     `status` is set if that is what shows it. `hint` is a sentence that says how to correct the request, if we know.
@@ -119,7 +119,7 @@ class Exchange(msgspec.Struct, frozen=True):
         return any(map(self._fits, matcher))
 
     def raise_unless_succeeded(self, *, may_say_no: bool = False, statuses_meaning_no: Container[int] = ()) -> None:
-        """Raise Refused or Indeterminate as the matchers and the table above say.
+        """Raise Rejected or Indeterminate as the matchers and the table above say.
 
         The arguments are for operations to which a healthy service may say "no", such as a transfer from an empty
         account. With `may_say_no`, a 2xx with a body such as `{"ok": false}` is such a "no" instead of an outage.
@@ -130,7 +130,7 @@ class Exchange(msgspec.Struct, frozen=True):
         if self.matches(self.request.matchers.indeterminate):
             raise Indeterminate(self.summary, status=0 if self.status in SUCCESS_STATUSES else self.status)
         if self.matches(self.request.matchers.refused):
-            raise Refused(self.summary)
+            raise Rejected(self.summary)
         self._raise_for_status(statuses_meaning_no)
         self._raise_for_body(ErrorCode.PRECONDITION_FAILED if may_say_no else None)
 
@@ -154,17 +154,17 @@ class Exchange(msgspec.Struct, frozen=True):
     def _raise_for_status(self, statuses_meaning_no: Container[int]) -> None:
         status = self.status
         if status in TRY_AGAIN_STATUSES:
-            raise Refused(self.summary)
+            raise Rejected(self.summary)
         if status in BAD_REQUEST_STATUSES and status not in statuses_meaning_no:
             hint = self.text_hint
             raise RequestMismatch(f"{self.summary}." if hint else self.summary, status=status, hint=hint)
         if 400 <= status < 500 and status != HTTPStatus.REQUEST_TIMEOUT:
-            raise Refused(self.summary, ErrorCode.PRECONDITION_FAILED, status=status)
+            raise Rejected(self.summary, ErrorCode.PRECONDITION_FAILED, status=status)
         if status not in SUCCESS_STATUSES:
             raise Indeterminate(self.summary, status=status)
 
     def _raise_for_body(self, refusal_code: ErrorCode | None) -> None:
-        """Raise Refused or Indeterminate for a 2xx that does not match `success` or `same`.
+        """Raise Rejected or Indeterminate for a 2xx that does not match `success` or `same`.
 
         With `success = {ok = true}`, the body `{"ok": false}` is the service's "no", so the operation failed. An empty
         body or an HTML page says neither yes nor no, so the operation is indeterminate. So is a 202 with
@@ -179,4 +179,4 @@ class Exchange(msgspec.Struct, frozen=True):
         is_json = isinstance(self.document, dict | list)
         if not successes or self.document is None or (needs_json and not is_json):
             raise Indeterminate(why)
-        raise Refused(why, refusal_code)
+        raise Rejected(why, refusal_code)

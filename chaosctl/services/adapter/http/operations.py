@@ -3,7 +3,7 @@
     read = { get = "/kv/{key}", answer = "value" }
 
 With this, a client's read of the key 7 becomes `GET /kv/7`, and for the body `{"value": 5}` it returns 5. An operation
-that does not succeed raises Refused or Indeterminate, as `exchange.py` decides. An `Exchange` is one request together
+that does not succeed raises Rejected or Indeterminate, as `exchange.py` decides. An `Exchange` is one request together
 with its response.
 
 There are two kinds of operations. *Standard* operations, such as this read, belong to one of chaosctl's workloads. The
@@ -30,7 +30,7 @@ from chaosctl.services.adapter.http.messages import RelayedRequest, RelayOrder
 from chaosctl.services.adapter.http.options import HttpOptions
 from chaosctl.services.adapter.http.preflight import Expectation, PreflightOrder, is_preflight, with_advice
 from chaosctl.services.adapter.http.session import HttpSession
-from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Refused
+from chaosctl.services.servers.system import READ_ONLY_OPERATIONS, VALUE_FIELDS, Indeterminate, Rejected
 from chaosctl.support.text import as_sentence
 
 OperationBody = dict[str, Any]
@@ -61,7 +61,7 @@ class HttpOperations(ABC):
 
     @abstractmethod
     def perform(self, session: HttpSession, operation: OperationBody) -> object:
-        """Send an operation and return its value. Raises Refused or Indeterminate."""
+        """Send an operation and return its value. Raises Rejected or Indeterminate."""
 
     def send(self, session: HttpSession, operation: OperationBody) -> Exchange:
         """Send the request that the file has for an operation."""
@@ -83,7 +83,7 @@ class HttpOperations(ABC):
         )
         # The file's `missing` comes first: if it matches this response, the 401 means "no value".
         if is_logged_out and not exchange.is_missing:
-            raise Refused(exchange.summary, ErrorCode.TEMPORARILY_UNAVAILABLE)  # The next operation logs in again.
+            raise Rejected(exchange.summary, ErrorCode.TEMPORARILY_UNAVAILABLE)  # The next operation logs in again.
         return exchange
 
     def _placeholder_values(self, session: HttpSession, operation: OperationBody) -> PlaceholderValues:
@@ -120,7 +120,7 @@ class StandardOperations(HttpOperations):
         try:
             session.logged_in_values()
         except RequestMismatch as mismatch:  # Its text starts with "login:".
-            raise Refused(f"{self.options.table}.{as_sentence(str(mismatch))}", mismatch.code) from mismatch
+            raise Rejected(f"{self.options.table}.{as_sentence(str(mismatch))}", mismatch.code) from mismatch
 
         name = operation["type"]
         expected, must_succeed = PreflightOrder.of(operation)
@@ -132,13 +132,13 @@ class StandardOperations(HttpOperations):
             return _value_of(name, exchange, expected)
         except RequestMismatch as mismatch:
             error = with_advice(mismatch, name, expected)
-            raise Refused(
+            raise Rejected(
                 f"{self.options.table}.operations.{name}: {error}", mismatch.code, status=mismatch.status
             ) from mismatch
 
 
 def _value_of(name: str, exchange: Exchange, expected: Expectation | None) -> object:
-    """Return the value of a standard operation, or None if it has none. Raises Refused or Indeterminate.
+    """Return the value of a standard operation, or None if it has none. Raises Rejected or Indeterminate.
 
     With `answer = "value"` and `missing = 404`, two responses have no value:
 
@@ -156,7 +156,7 @@ def _value_of(name: str, exchange: Exchange, expected: Expectation | None) -> ob
     if expected is not None:
         expected.check(value, exchange)
     if is_missing and name != "dequeue":  # An empty queue is no error.
-        raise Refused(exchange.summary, ErrorCode.KEY_DOES_NOT_EXIST)
+        raise Rejected(exchange.summary, ErrorCode.KEY_DOES_NOT_EXIST)
     if value is ABSENT:
         why = f'{exchange.summary} has no "{exchange.request.answer}"'
         # An operation other than a read may have changed something, so its outcome is indeterminate.
@@ -184,11 +184,11 @@ class OwnOperations(HttpOperations):
 
 
 def _relay(session: HttpSession, order: RelayOrder) -> None:
-    """Send a scenario's request, and write the response to its file. Raises Refused or Indeterminate."""
+    """Send a scenario's request, and write the response to its file. Raises Rejected or Indeterminate."""
     try:
         request = msgspec.msgpack.decode(Path(order.file).read_bytes(), type=RelayedRequest)
     except FileNotFoundError:
-        raise Refused("the client had given up") from None
+        raise Rejected("the client had given up") from None
     try:
         response = session.relay(request, order.patience_s)
     except Indeterminate as error:  # Its text has the whole URL, which may have a token.
@@ -197,8 +197,8 @@ def _relay(session: HttpSession, order: RelayOrder) -> None:
         Path(order.response_file).write_bytes(msgspec.msgpack.encode(response))
     status = response.status
     if order.is_healthy_refusal(response):
-        raise Refused(f"status {status}", ErrorCode.PRECONDITION_FAILED, status=status)
+        raise Rejected(f"status {status}", ErrorCode.PRECONDITION_FAILED, status=status)
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         raise Indeterminate(f"status {status}", status=status)
     if status >= HTTPStatus.BAD_REQUEST:
-        raise Refused(f"status {status}", ErrorCode.TEMPORARILY_UNAVAILABLE, status=status)
+        raise Rejected(f"status {status}", ErrorCode.TEMPORARILY_UNAVAILABLE, status=status)

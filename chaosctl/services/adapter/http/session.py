@@ -22,7 +22,7 @@ from chaosctl.services.adapter.http.json_paths import ABSENT, parse_body, sugges
 from chaosctl.services.adapter.http.messages import RelayedRequest, Response
 from chaosctl.services.adapter.http.options import HttpOptions, RequestTemplate
 from chaosctl.services.adapter.stopwatch import STOPWATCH
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import Indeterminate, Rejected
 from chaosctl.support.masking import mask_bytes
 
 MAX_REDIRECTS = 5
@@ -37,7 +37,7 @@ MIN_SECRET_CHARACTERS = 4
 LOGIN_REQUIRED_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 
-class LoginFailed(Refused):
+class LoginFailed(Rejected):
     """A request was not sent, because the login before it got no answer, or one such as status 500."""
 
     def __init__(self, error: Indeterminate) -> None:
@@ -48,7 +48,7 @@ class LoginFailed(Refused):
 class HttpSession:
     """Sends requests from any thread. `node_values` fill the placeholders that never change, such as `{name}`.
 
-    A method that sends raises Refused if the request did not leave, and Indeterminate if no complete response came.
+    A method that sends raises Rejected if the request did not leave, and Indeterminate if no complete response came.
     """
 
     def __init__(self, options: HttpOptions, node_values: dict[str, object], timeout_s: float) -> None:
@@ -117,7 +117,7 @@ class HttpSession:
         return response.status in LOGIN_REQUIRED_STATUSES and self._options.login is not None
 
     def logged_in_values(self) -> dict[str, object]:
-        """Return the node's values with `{token}`, after a login if there is no valid one. Raises Refused."""
+        """Return the node's values with `{token}`, after a login if there is no valid one. Raises Rejected."""
         request = self._options.login
         if request is None:
             return self._node_values
@@ -125,7 +125,7 @@ class HttpSession:
         with STOPWATCH:
             has_lock = self._login_lock.acquire(timeout=self._timeout_s)
         if not has_lock:
-            raise Refused("login: no response")
+            raise Rejected("login: no response")
         try:
             token = self._token  # Read once: another thread clears it when the service rejects it.
             if token is None:

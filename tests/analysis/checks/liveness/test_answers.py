@@ -157,7 +157,7 @@ def test_unmatched_answers_are_named_as_the_cause_of_silence():
     ],
 )
 def test_in_a_simulation_a_running_node_answers_every_request(fault, is_simulated, expected):
-    run = RequestsToN2(is_simulated=is_simulated, always_answers=True)
+    run = RequestsToN2(is_simulated=is_simulated, always_responds=True)
     run.ignore_requests(at_ms=1000, count=1).answer_requests(at_ms=2000)
     run.fault(FAULT_START_MS, FAULT_END_MS, **fault)
     run.call("read", 1000, 2000, "fail:net-timeout", node="n2")
@@ -175,7 +175,7 @@ def test_an_answer_before_the_sync_fails_without_a_crash():
 
 
 def test_a_simulated_node_may_take_longer_than_its_client_waits():
-    run = RequestsToN2(is_simulated=True, always_answers=True)
+    run = RequestsToN2(is_simulated=True, always_responds=True)
     run.ignore_requests(at_ms=1000, count=1).answer_requests(at_ms=4000)
     run.call("read", 1000, 2000, "fail:net-timeout", node="n2")
     run.call("read", 4000, 4005, node="n2")
@@ -188,7 +188,7 @@ def test_a_simulated_node_may_take_longer_than_its_client_waits():
     [([(900, 5000), (5500, 9900)], "pass"), ([(900, 2000), (8000, 9900)], "fail"), ([], "fail")],
 )
 def test_a_later_crash_excuses_a_node_only_if_faults_kept_it_waiting(partitions, expected):
-    run = RequestsToN2(is_simulated=True, always_answers=True)
+    run = RequestsToN2(is_simulated=True, always_responds=True)
     run.ignore_requests(at_ms=1000, count=1).call("read", 1000, 2000, "fail:net-timeout", node="n2")
     for start_ms, end_ms in partitions:
         run.fault(start_ms, end_ms, kind="partition")

@@ -19,7 +19,7 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.http.messages import MAX_RESPONSE_BYTES
 from chaosctl.services.adapter.http.options import RequestTemplate
 from chaosctl.services.adapter.http.session import MAX_REDIRECTS
-from chaosctl.services.servers.system import Indeterminate, Refused
+from chaosctl.services.servers.system import Indeterminate, Rejected
 from tests.services.adapter.http.fake_http import HANG_UP, RawHandler, create_driver, serve
 
 WRITE = {"type": "write", "key": 1, "value": 5}
@@ -50,7 +50,7 @@ def outcome_of(driver, operation):
     """Perform an operation, and return how a client would count it."""
     try:
         driver.perform(operation)
-    except Refused:
+    except Rejected:
         return "failed"
     except Indeterminate:
         return "indeterminate"
@@ -115,7 +115,7 @@ def test_a_rejected_login_shows_both_bodies_without_secrets(service, monkeypatch
     body = {"password": "${PASSWORD}", "padding": "x" * 10_000}
     service.respond(422, b'no user with hunter"22')
 
-    with pytest.raises(Refused) as raised:
+    with pytest.raises(Rejected) as raised:
         service.driver(login={"method": "PUT", "path": "/session", "body": body}).perform(READ)
 
     assert str(raised.value).startswith("""login: PUT /session '{"password": "${PASSWORD}", """)
@@ -140,7 +140,7 @@ def test_an_expired_login_is_renewed_and_its_secrets_are_masked(service):
     cookie = {"Set-Cookie": "session=c00kie; Path=/"}
 
     service.respond(401, b"s3cret c00kie expired", cookie)
-    with pytest.raises(Refused, match=r"'\*+ \*+ expired'"):
+    with pytest.raises(Rejected, match=r"'\*+ \*+ expired'"):
         driver.perform(WRITE)
     service.respond(200, headers=cookie)
     driver.perform(WRITE)
@@ -194,7 +194,7 @@ def test_a_write_fails_after_too_many_redirects(service):
 
 def test_the_missing_status_means_that_the_key_does_not_exist(service):
     service.respond(404)
-    with pytest.raises(Refused) as raised:
+    with pytest.raises(Rejected) as raised:
         service.driver().perform(READ)
     assert raised.value.code == ErrorCode.KEY_DOES_NOT_EXIST
 

@@ -51,7 +51,7 @@ Kind = Literal[
 ]
 
 
-class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+class FailureReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """The operations that failed for the same reason."""
 
     kind: Kind
@@ -71,7 +71,7 @@ class UnservedReason(msgspec.Struct, kw_only=True, omit_defaults=True, forbid_un
     """Whether the experiment file leaves that value to chaosctl."""
 
 
-def unserved_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Span] = ()) -> list[UnservedReason]:
+def failure_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Span] = ()) -> list[FailureReason]:
     """Return the reasons in a phase, the most costly first. Their shares and its availability add up to 1.
 
     With `outside`, which has merged spans, the operations that were in flight during one of them are excluded.
@@ -108,7 +108,7 @@ def _key_of(call: Call, info: RunInfo) -> _Key:
     # connect until it times out, so both tests would match.
     if call.error == "connection-refused" or call.last.no_connection:
         return _Key("no-connection")
-    if call.is_answered or call.has_timed_out or call.error == "net-timeout":
+    if call.has_result or call.has_timed_out or call.error == "net-timeout":
         return _Key("client-timeout", option=CLIENT_TIMEOUT, seconds=info.timeout)
     if call.error == "connection-broken":
         return _Key("connection-broken")
@@ -139,10 +139,10 @@ def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
     return merged
 
 
-def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) -> UnservedReason:
+def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) -> FailureReason:
     # An operation may have several samples, but must be counted once.
     calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
-    reason = UnservedReason(kind=key.kind, operations=len(calls), share=_weight(samples) / due_weight)
+    reason = FailureReason(kind=key.kind, operations=len(calls), share=_weight(samples) / due_weight)
     if key.kind in ("timer", "not-sent", "refused", "error"):
         texts = Counter(map(_text_of, calls))
         [(reason.text, _)] = texts.most_common(1)

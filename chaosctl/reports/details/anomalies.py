@@ -1,10 +1,10 @@
-"""Lists the kinds of harm that a run has found or ruled out, each with the faults behind it.
+"""Lists the kinds of anomaly that a run has found or ruled out, each with the faults behind it.
 
-A *harm* is what a failure does to clients or their data. We learn of harm in two ways. Each finding states its own
-`Damage`, such as "10 units of money created". Lost writes and stale reads are also counted for the whole run.
+An *anomaly* is what a failure does to clients or their data. We learn of anomalies in two ways. Each finding states its
+own `Damage`, such as "10 units of money created". Lost writes and stale reads are also counted for the whole run.
 
 A check may stop at its first counterexample, so a count replaces the damage that it includes (`Damage.counted_as`). A
-count is also reported if no check forbids the harm, because the design allows it. For example:
+count is also reported if no check forbids the anomaly, because the design allows it. For example:
 
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
@@ -18,7 +18,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import describe_check
-from chaosctl.analysis.history.files.findings import CheckResult, ComparedData, CountedHarm, Damage, Rank, Verdict
+from chaosctl.analysis.history.files.findings import CheckResult, ComparedData, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
@@ -34,51 +34,57 @@ from chaosctl.support.user_code import is_user_file
 
 
 class BlamedFaults(NamedTuple):
-    """The faults that may have done a harm. `faults` is empty if the harm came before all faults."""
+    """The faults that may have caused an anomaly. `faults` is empty if the anomaly came before all faults."""
 
     faults: tuple[FaultPeriod, ...]
     miss: Miss | None = None
-    """The operations that show a lost write or a stale read. For other harm, its check has the evidence."""
+    """The operations that show a lost write or a stale read. For other anomalies, the check has the evidence."""
 
 
-class FoundHarm(NamedTuple):
-    """One kind of harm, such as "36 acknowledged writes lost"."""
+class FoundAnomaly(NamedTuple):
+    """One kind of anomaly, such as "36 acknowledged writes lost"."""
 
     text: str
     check: str = ""
-    """The name of the failed check that forbids this harm, or "" if the harm was only counted."""
+    """The name of the failed check that forbids this anomaly, or "" if the anomaly was only counted."""
     causes: Sequence[BlamedFaults] = ()
-    """The faults behind the harm, if a check forbids it. Lost writes have one cause for each fault that lost some."""
-    counted_as: CountedHarm | None = None
+    """The faults behind the anomaly, if a check forbids it. Lost writes have one cause per fault that lost some."""
+    counted_as: CountedAnomaly | None = None
     """The count that `text` reports, or None if `text` comes from a check."""
     damage: Damage | None = None
     """The amount, the direction and the times behind `text`, or None if the check has stated no damage."""
 
 
-def found_harms(run: StoredRun) -> list[FoundHarm]:
-    """Return the harm of the failed checks, and then the harm that was only counted.
+def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
+    """Return the anomalies of the failed checks, and then those that were only counted.
 
     Checks with expected and found data come first, because "10 units of money created" matters more than how it arose.
     """
-    counted = _counted_harms(run)
+    counted = _counted_anomalies(run)
     failed = failed_checks(run)
-    harms: list[FoundHarm] = []
+    anomalies: list[FoundAnomaly] = []
     for name in sorted(failed, key=lambda name: failed[name].comparison is None):
-        harms += _harms_of_check(name, failed[name], counted)
+        anomalies += _anomalies_of_check(name, failed[name], counted)
     violated_rules = [name for name, check in failed.items() if is_about_consistency(check)]
-    if violated_rules and not harms:
-        harms.append(FoundHarm(_violated_rule_text(run), violated_rules[0]))
-    harms += [FoundHarm(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
+    if violated_rules and not anomalies:
+        anomalies.append(FoundAnomaly(_violated_rule_text(run), violated_rules[0]))
+    anomalies += [FoundAnomaly(damage.text, counted_as=kind, damage=damage) for kind, damage in counted.items()]
 
-    first_of_kind: dict[object, FoundHarm] = {}
-    for harm in harms:
-        first_of_kind.setdefault((harm.damage.unit, harm.damage.effect) if harm.damage else harm.text, harm)
-    return [harm._replace(causes=_causes_of(run, harm)) for harm in first_of_kind.values()]
+    first_of_kind: dict[object, FoundAnomaly] = {}
+    for anomaly in anomalies:
+        first_of_kind.setdefault(
+            (anomaly.damage.unit, anomaly.damage.effect) if anomaly.damage else anomaly.text, anomaly
+        )
+    return [anomaly._replace(causes=_causes_of(run, anomaly)) for anomaly in first_of_kind.values()]
 
 
 def damage_times_ns(run: StoredRun) -> dict[str, tuple[int, ...]]:
     """Return when each damage happened, by its text, for a plot. Damage without known times is left out."""
-    return {harm.text: harm.damage.times_ns for harm in found_harms(run) if harm.damage and harm.damage.times_ns}
+    return {
+        anomaly.text: anomaly.damage.times_ns
+        for anomaly in found_anomalies(run)
+        if anomaly.damage and anomaly.damage.times_ns
+    }
 
 
 def data_comparison(run: StoredRun) -> ComparedData | None:
@@ -86,16 +92,16 @@ def data_comparison(run: StoredRun) -> ComparedData | None:
     return next((check.comparison for check in failed_checks(run).values() if check.comparison), None)
 
 
-def _harms_of_check(name: str, check: CheckResult, counted: dict[CountedHarm, Damage]) -> list[FoundHarm]:
+def _anomalies_of_check(name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage]) -> list[FoundAnomaly]:
     """Return the counts that a failed check forbids, and the damage of its finding that they do not include."""
-    forbidden = [kind for kind in counted if check.harm and kind in check.harm.counted_as]
-    harms = [FoundHarm(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in forbidden]
+    forbidden = [kind for kind in counted if check.anomaly and kind in check.anomaly.counted_as]
+    anomalies = [FoundAnomaly(counted[kind].text, name, counted_as=kind, damage=counted[kind]) for kind in forbidden]
     for damage in check.damage:
         if set(forbidden).isdisjoint(damage.counted_as):
-            harms.append(FoundHarm(damage.text, name, damage=damage))
-    if not harms and is_user_file(name) and is_about_consistency(check):
-        return [FoundHarm(check.why.removesuffix("."), name)]  # Only its author knows what its failure means.
-    return harms
+            anomalies.append(FoundAnomaly(damage.text, name, damage=damage))
+    if not anomalies and is_user_file(name) and is_about_consistency(check):
+        return [FoundAnomaly(check.why.removesuffix("."), name)]  # Only its author knows what its failure means.
+    return anomalies
 
 
 def _violated_rule_text(run: StoredRun) -> str:
@@ -105,35 +111,36 @@ def _violated_rule_text(run: StoredRun) -> str:
     if not all(describe_check(name) for name, check in checks.items() if check.result is Verdict.FAIL):
         return "an invariant was violated"  # It is the pattern's own, and may well be about data.
 
-    results_about_data = {check.result for check in checks.values() if check.harm or check.damage}
-    if results_about_data == {Verdict.PASS} and run.recording.complete and not _counted_harms(run):
+    results_about_data = {check.result for check in checks.values() if check.anomaly or check.damage}
+    if results_about_data == {Verdict.PASS} and run.recording.complete and not _counted_anomalies(run):
         return "a protocol invariant was violated, but the data is intact"
     return "a protocol invariant was violated"
 
 
-def _causes_of(run: StoredRun, harm: FoundHarm) -> Sequence[BlamedFaults]:
-    if not harm.check:
+def _causes_of(run: StoredRun, anomaly: FoundAnomaly) -> Sequence[BlamedFaults]:
+    if not anomaly.check:
         return ()
-    if harm.counted_as and (causes := causes_of_metric(run.recording, harm.counted_as)):
+    if anomaly.counted_as and (causes := causes_of_metric(run.recording, anomaly.counted_as)):
         return causes
-    return [cause_of_check(run.recording, failed_checks(run)[harm.check])]
+    return [cause_of_check(run.recording, failed_checks(run)[anomaly.check])]
 
 
-def ruled_out_harms(run: StoredRun) -> list[str]:
-    """Return a phrase such as "no write lost" for each harm that the run has looked for and not found.
+def ruled_out_anomalies(run: StoredRun) -> list[str]:
+    """Return a phrase such as "no write lost" for each anomaly that the run has looked for and not found.
 
-    The harms that the workload is about come first, then the counts that are 0, and then the harms of other checks.
+    The anomalies that the workload is about come first, then the counts that are 0, and then the anomalies of other
+    checks.
     """
     checks = list(run.verdict.checks.values()) if run.verdict else []
-    not_ruled_out = {check.harm.text for check in checks if check.harm and check.result is not Verdict.PASS}
+    not_ruled_out = {check.anomaly.text for check in checks if check.anomaly and check.result is not Verdict.PASS}
     main: list[str] = []
     others: list[str] = []
     for check in checks:
-        if check.harm and is_about_consistency(check) and check.harm.text not in not_ruled_out:
-            phrases = main if check.harm.is_main else others
-            phrases.append(f"no {check.harm.text}")
+        if check.anomaly and is_about_consistency(check) and check.anomaly.text not in not_ruled_out:
+            phrases = main if check.anomaly.is_main else others
+            phrases.append(f"no {check.anomaly.text}")
 
-    if _counted_harms(run):  # Next to a count of stale reads, for example, "no incorrect response" would mislead.
+    if _counted_anomalies(run):  # Next to a count of stale reads, for example, "no incorrect response" would mislead.
         others = []
     return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
 
@@ -150,7 +157,7 @@ def _counts_of_zero(run: StoredRun) -> list[str]:
 
 def is_about_consistency(check: CheckResult) -> bool:
     """Return whether a check is about correctness, as opposed to whether the system keeps serving."""
-    return check.rank is not Rank.PROGRESS and not (check.harm and check.harm.is_outage)
+    return check.rank is not Rank.PROGRESS and not (check.anomaly and check.anomaly.is_outage)
 
 
 def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
@@ -160,17 +167,17 @@ def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
     return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
 
 
-def distinct_causes(run: StoredRun) -> list[tuple[FoundHarm, BlamedFaults]]:
-    """Return each cause of a run's failed checks once, with the first harm that it has done."""
-    causes: list[tuple[FoundHarm, BlamedFaults]] = []
-    for harm in found_harms(run):
-        for cause in harm.causes:
+def distinct_causes(run: StoredRun) -> list[tuple[FoundAnomaly, BlamedFaults]]:
+    """Return each cause of a run's failed checks once, with the first anomaly that it has caused."""
+    causes: list[tuple[FoundAnomaly, BlamedFaults]] = []
+    for anomaly in found_anomalies(run):
+        for cause in anomaly.causes:
             if all(cause.faults != known.faults for _, known in causes):
-                causes.append((harm, cause))
-    # No harm has a cause if the failed checks only say that the system stopped serving.
+                causes.append((anomaly, cause))
+    # No anomaly has a cause if the failed checks only say that the system stopped serving.
     if not causes and (failed := failed_checks(run)):
         name, check = next(iter(failed.items()))
-        causes.append((FoundHarm(name, name), cause_of_check(run.recording, check)))
+        causes.append((FoundAnomaly(name, name), cause_of_check(run.recording, check)))
     return causes
 
 
@@ -226,9 +233,9 @@ def _faults_acting_with(recording: Recording, blamed: FaultPeriod) -> tuple[Faul
     return step_of(recording, blamed) or faults_between(recording, blamed.start_ns, blamed.start_ns)
 
 
-def _counted_harms(run: StoredRun) -> dict[CountedHarm, Damage]:
+def _counted_anomalies(run: StoredRun) -> dict[CountedAnomaly, Damage]:
     """Return each count that is not 0."""
-    counted: dict[CountedHarm, Damage] = {}
+    counted: dict[CountedAnomaly, Damage] = {}
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
     if lost and lost.value:
         times_ns = tuple(sorted(write.time_ns for write in lost_writes(run.recording).writes))

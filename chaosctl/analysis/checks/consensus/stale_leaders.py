@@ -36,7 +36,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.verdict.liveness import suspected_on_busy_machine
 from chaosctl.analysis.verdict.machine import time_lost_ns
-from chaosctl.analysis.verdict.result import CheckResult, Damage, Evidence, Harm, passed, violated
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, Evidence, passed, violated
 from chaosctl.support.units import NS_PER_S
 
 
@@ -46,7 +46,7 @@ class OneEffectiveLeader:
     If clients only query who the leader is, the term in the responses never decreases, and each term has one leader.
     """
 
-    harm = Harm("concurrent leaders", is_main=False)
+    anomaly = Anomaly("concurrent leaders", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("who-leads", "work"),)
 
@@ -62,7 +62,7 @@ class LeasesDisjoint:
     The event of a new holder contains the maximum duration of the lease (`at_most`, in seconds of real time).
     """
 
-    harm = Harm("concurrent leaders", is_main=False)
+    anomaly = Anomaly("concurrent leaders", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 

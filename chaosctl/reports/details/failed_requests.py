@@ -15,7 +15,7 @@ from typing import NamedTuple
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.history.spans import merge_spans
-from chaosctl.analysis.metrics.unserved import UnservedReason, unserved_reasons
+from chaosctl.analysis.metrics.failed_requests import FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
@@ -33,7 +33,7 @@ MULTIPLES = {1: "", 2: "twice ", 3: "3 times "}
 HEADINGS = ("Operations", "Percent", "Reason")
 
 
-class UnservedTable(NamedTuple):
+class FailedRequestsTable(NamedTuple):
     """All reasons of one phase."""
 
     title: str
@@ -41,12 +41,12 @@ class UnservedTable(NamedTuple):
     """The number of operations, the availability that they cost, and the reason."""
 
 
-def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[UnservedReason]]:
+def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[FailureReason]]:
     """Return the reasons for the whole run and during faults, if the run has measured its availability."""
     if not run.metrics or "availability" not in run.metrics or run.recording.info.setup.is_counterexample:
         return {}
-    by_phase: dict[PhaseName, list[UnservedReason]] = {
-        phase: unserved_reasons(run.recording, phase) for phase in (ALL, FAULTS)
+    by_phase: dict[PhaseName, list[FailureReason]] = {
+        phase: failure_reasons(run.recording, phase) for phase in (ALL, FAULTS)
     }
     return {phase: reasons for phase, reasons in by_phase.items() if reasons}
 
@@ -61,7 +61,7 @@ def costly_default(run: StoredRun) -> str:
     for phase, (main, *_) in reasons_by_phase(run).items():
         if main.kind != "timer" or not main.is_default:
             continue
-        for late in unserved_reasons(run.recording, phase, outside=blocked):
+        for late in failure_reasons(run.recording, phase, outside=blocked):
             # Without a rate, availability is a share of time, so even a few long waits can decide it.
             is_frequent = late.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
             if late.option == main.option and is_frequent and late.share >= NOTABLE_SHARE:
@@ -70,10 +70,10 @@ def costly_default(run: StoredRun) -> str:
     return ""
 
 
-def unserved_tables(run: StoredRun) -> list[UnservedTable]:
+def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
     """Return a table for the whole run, and one for the faults unless it has the same counts."""
     whole = "the clients' time" if run.recording.info.load.is_closed_loop else "all operations"
-    tables: list[UnservedTable] = []
+    tables: list[FailedRequestsTable] = []
     for phase, reasons in reasons_by_phase(run).items():
         rows = [(str(reason.operations), _share_text(reason.share), _reason_text(reason)) for reason in reasons]
         if tables and _without_shares(rows) == _without_shares(tables[0].rows):
@@ -84,7 +84,7 @@ def unserved_tables(run: StoredRun) -> list[UnservedTable]:
         title = (
             f"Failed or late during faults: {amount} in that phase" if phase == FAULTS else f"Failed or late: {amount}"
         )
-        tables.append(UnservedTable(title, rows))
+        tables.append(FailedRequestsTable(title, rows))
     return tables
 
 
@@ -101,13 +101,13 @@ def _without_shares(rows: list[tuple[str, str, str]]) -> set[tuple[str, str]]:
     return {(count, reason) for count, _share, reason in rows}
 
 
-def _reason_text(reason: UnservedReason) -> str:
+def _reason_text(reason: FailureReason) -> str:
     if reason.kind == "timer" and reason.option:
         return f"{_what_happened(reason)}: {_quote(reason)}"
     return _what_happened(reason)
 
 
-def _what_happened(reason: UnservedReason) -> str:
+def _what_happened(reason: FailureReason) -> str:
     """Return what happened to the operations, in words that follow their number."""
     were = "was" if reason.operations == 1 else "were"
     quote = _quote(reason)
@@ -125,12 +125,12 @@ def _what_happened(reason: UnservedReason) -> str:
     }[reason.kind]
 
 
-def _quote(reason: UnservedReason) -> str:
+def _quote(reason: FailureReason) -> str:
     quote = f'"{printable(reason.text, MAX_QUOTE_CHARS)}"'
     return f"such as {quote}" if reason.has_other_texts else quote
 
 
-def _time(reason: UnservedReason) -> str:
+def _time(reason: FailureReason) -> str:
     """Return the timeout that ended a wait, such as "`retry`, 100 ms, a default".
 
     If the wait was not as long as the option says, the text begins with its length, as in "twice `retry`, 100 ms".

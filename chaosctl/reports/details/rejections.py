@@ -25,7 +25,7 @@ NOTABLE_SHARE = 0.1
 MIN_NOTABLE_COUNT = 5
 
 
-def refusals_note(recording: Recording) -> str:
+def rejections_note(recording: Recording) -> str:
     """Return how many operations each node refused, or "" if none did."""
     calls = _sent_calls(recording)
     offered = Counter(node for call in calls for node in call.nodes)
@@ -61,7 +61,7 @@ def undeclared_status_hints(recording: Recording) -> Iterator[str]:
     # takes a failed read to another node whatever the status was.
     failed: Counter[tuple[int, str]] = Counter()
     for call in calls:
-        if call.is_answered or call.error == CANNOT_SERVE:
+        if call.has_result or call.error == CANNOT_SERVE:
             continue
         if call.last.status:
             failed[call.last.status, call.invoked.f] += 1

@@ -23,7 +23,7 @@ from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 DEBIT_BY_WORKLOAD = {"account": "withdraw", "bank": "transfer", "order": "buy", "shop": "order"}
 """The operation of each workload that takes money or goods from an account."""
 
-MIN_REFUSALS = 10
+MIN_REJECTIONS = 10
 """A shorter series may be chance."""
 
 CHANCE_FACTOR = 2
@@ -32,7 +32,7 @@ CHANCE_FACTOR = 2
 ONLY_ACCOUNT = "the account"
 
 
-class LastingRefusal(NamedTuple):
+class PersistentRejection(NamedTuple):
     """A series of needless refusals that lasted from the last success to the end of the workload."""
 
     calls: list[Call]
@@ -43,11 +43,11 @@ class LastingRefusal(NamedTuple):
 
 
 @cached_per_recording
-def lasting_refusals(recording: Recording) -> list[LastingRefusal]:
+def persistent_rejections(recording: Recording) -> list[PersistentRejection]:
     """Return each series that has gone on after the last fault, the longest first."""
     f = DEBIT_BY_WORKLOAD.get(recording.info.workload)
     debits = calls_of(recording, f) if f else []
-    if sum(call.last.refused for call in debits) < MIN_REFUSALS:
+    if sum(call.last.refused for call in debits) < MIN_REJECTIONS:
         return []
 
     accounts = _Accounts(recording, debits)
@@ -63,7 +63,7 @@ def lasting_refusals(recording: Recording) -> list[LastingRefusal]:
                 calls_by_scope[call.last.node, ""].append(call)
 
     phases = Phases.of(recording)
-    lasting = [LastingRefusal(_lasting_series(calls, phases), *scope) for scope, calls in calls_by_scope.items()]
+    lasting = [PersistentRejection(_lasting_series(calls, phases), *scope) for scope, calls in calls_by_scope.items()]
     return sorted((each for each in lasting if each.calls), key=lambda each: -len(each.calls))
 
 
@@ -78,7 +78,7 @@ def _lasting_series(calls: list[Call], phases: Phases) -> list[Call]:
         else:
             series.append(call)
     count_after_faults = sum(call.invoked.time >= (phases.faults_end_ns or 0) for call in series)
-    return series if count_after_faults >= max(MIN_REFUSALS, CHANCE_FACTOR * longest_ended) else []
+    return series if count_after_faults >= max(MIN_REJECTIONS, CHANCE_FACTOR * longest_ended) else []
 
 
 class _BalanceReading(NamedTuple):
