@@ -93,7 +93,7 @@ class RoleCalls:
             return message
         if isinstance(message, Error):
             raise RpcError(message.code, message.text, message.leader, timer=message.timer)
-        text = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(reply_type)}"
+        text = f"{dest} responded to {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(reply_type)}"
         # The other node may have executed the request, and the code CRASH says that the outcome is unknown.
         raise RpcError(ErrorCode.CRASH, text)
 
@@ -135,7 +135,7 @@ class RoleCalls:
             return await node.rpcs.wait(msg_id, reply_type)
         # We get here only if the timeout has cancelled the block.
         causes.follow_timer(next(node.timer_numbers))
-        raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timer.seconds:g} s", timer=timer)
+        raise RpcError(ErrorCode.TIMEOUT, f"no response from {dest} within {timer.seconds:g} s", timer=timer)
 
 
 class AnsweredEarly(Event):

@@ -128,7 +128,7 @@ class NodeStore:
             try:
                 await self._commit(writes)
             except OSError as failure:
-                await crash(f"sync failed: {failure}")
+                await crash(f"fsync failed: {failure}")
             self._committing_batch = None
 
             batch.finish()

@@ -90,17 +90,17 @@ class Store:
         newest = max(copies, key=lambda copy: copy[0])
         is_known = all(copy == newest for copy in copies) or self.spread(key, newest)
         if len(copies) < self.needed or not is_known:
-            return 503, "too few nodes answered"
+            return 503, "no quorum"
         return (200, newest[1]) if newest[0] != NOTHING[0] else (404, "no such key")
 
     def write(self, key, value):
         """Return the status and a text."""
         copies = [self.copy.get(key), *self.ask_peers("GET", f"/copy/{key}")]
         if len(copies) < self.needed:
-            return 503, "too few nodes answered"
+            return 503, "no quorum"
         highest = max(version[0] for version, _ in copies)
         is_written = self.spread(key, [[highest + 1, uuid.uuid4().hex], value])
-        return (200, "written") if is_written else (500, "too few nodes answered: perhaps written")
+        return (200, "written") if is_written else (500, "no quorum: perhaps written")
 
     def spread(self, key, copy):
         """Store a version on all nodes, and return whether enough of them have it."""

@@ -7,14 +7,14 @@ Each mutant replaces `old` lines of the pattern's source with `new` ones. test_k
 from tests.mutants.mutant import Edit, Mutant
 
 PRIMARY_BACKUP = (
-    # The primary answers although the backup did not confirm.
+    # The primary answers although the backup did not acknowledge.
     Mutant(
         pattern="primary-backup",
         name="answers-unconfirmed",
         edits=(
             Edit(
                 "Server.wait_for_backup",
-                old='raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm", timer=error.timer)',
+                old='raise RpcError(ErrorCode.TIMEOUT, "the backup did not acknowledge", timer=error.timer)',
                 new="return",
             ),
         ),

@@ -210,19 +210,18 @@ EXPECTATIONS = {
 
 REFUSALS_BY_STATE = {
     "a newer term has begun",
-    "another one leads by now",
+    "the leader has changed",
     "deposed",
-    "deposed before enough copies had it",
+    "deposed before it was replicated",
     "no backup, or another view",
     "no leader is known here",
-    "no leader that a majority answers",
+    "no leader with a quorum",
     "no leader that a majority confirms",
     "no leader that a majority obeys",
     "no lease",
-    "nobody leads yet",
-    "somebody takes over",
-    "this node does not lead",
-    "this supervisor does not lead",
+    "no leader yet",
+    "failover in progress",
+    "not the leader",
 }
 """The errors that a node gives at once, because of what it knows. Any other error must name a timer."""
 

@@ -402,7 +402,7 @@ class Storefront(Role["OrdersOptions"]):
         """Answer from soft state. Refuse if all of it is too old."""
         fresh = self.fresh_levels()
         if not fresh:
-            text = "nobody has said lately what there is"
+            text = "the cached stock has expired"
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, text, timer=self.timer("expiry"))
         await self.reply(browse, BrowseOk(left={stock: left[browse.item] for stock, left in fresh.items()}))
 

@@ -306,7 +306,7 @@ class Account(Role["SplitBrainOptions"]):
             await self.confirm_leadership()  # A refusal adds no entry, and a newer leader may have more money.
         if book.number not in self.ledger.places:
             if self.ledger.balance + book.amount < 0:
-                raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.ledger.balance}")
+                raise RpcError(ErrorCode.ABORT, f"insufficient funds: the balance is {self.ledger.balance}")
             self.ledger.append([Entry(book.number, book.amount)])
         place = self.ledger.places[book.number]
         await self.answer_when_copied(book, place, BookOk(place=place, balance=self.ledger.balances[place]))
@@ -340,7 +340,7 @@ class Account(Role["SplitBrainOptions"]):
         if followed.leader == self.node_id:
             await self.take_over(followed.term)
         elif forwarded:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "another one leads by now", leader=followed.leader)
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "the leader has changed", leader=followed.leader)
         return followed.leader
 
     async def confirm_leadership(self) -> None:
@@ -376,7 +376,7 @@ class Account(Role["SplitBrainOptions"]):
         if self.led_term == term:
             return
         if self.takeover_term == term or term < self.promised:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "somebody takes over")
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "failover in progress")
 
         self.takeover_term = term
         self.reports = {}
@@ -390,7 +390,7 @@ class Account(Role["SplitBrainOptions"]):
         if is_superseded or self.promised != term:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "a newer term has begun")
         if not self.is_quorum(set(self.reports)):
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "too few answer", timer=self.timer("gather"))
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no quorum", timer=self.timer("gather"))
 
         newest = max(self.reports.values(), key=self.recency)
         self.ledger.replace(term, newest.entries)
@@ -529,7 +529,7 @@ class Account(Role["SplitBrainOptions"]):
     async def reply_unknown_outcome(self, requests: Sequence[Message]) -> None:
         """Tell clients that the outcome of their requests is unknown."""
         for request in requests:
-            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="deposed before enough copies had it"))
+            await self.reply(request, Error(code=ErrorCode.TIMEOUT, text="deposed before it was replicated"))
 
 
 # The pattern: options, checks, and what else a run needs to know.

@@ -287,7 +287,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def prepare(self) -> None:
         """Phase 1(a): begin a ballot above all that this node knows. Its round is on disk before it is used."""
         self.reset_election_timer()
-        self.step_down("stands again")
+        self.step_down("starts a new election")
         self.round = max(self.round, self.highest_ballot[0]) + 1
         self.state = PREPARING
         self.promises = {}
@@ -419,7 +419,7 @@ class LogProposer(Role["MultiPaxosOptions"]):
             return
         self.highest_ballot = leading.ballot
         if leading.ballot != self.ballot:
-            self.step_down("another leads")
+            self.step_down("another node is the leader")
         self.leader = leading.src
         self.last_slot = max(self.last_slot, leading.last)
         self.reset_election_timer()

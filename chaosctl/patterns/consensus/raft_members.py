@@ -193,11 +193,11 @@ class Member(Replica):
         if not self.may_change_members():
             self.report(node, "no majority has stored it" if is_in_log else "an earlier entry was not committed")
         elif is_in_log:
-            await self.finish(change, "it was a member already" if change.is_member else "it was no member")
+            await self.finish(change, "it was a member already" if change.is_member else "it was not a member")
         elif self.voters == (node,):
             await self.finish(change, "it is the last member")
         elif node == self.node_id:
-            self.report(node, "no other member took over the lead")
+            self.report(node, "the leadership transfer failed")
             others = [voter for voter in self.voters if voter != node]
             self.random.shuffle(others)  # Among equals, another try should not choose the same dead node.
             await self.hand_over(max(others, key=self.match_index.__getitem__))
@@ -257,7 +257,7 @@ class Member(Replica):
         """Ask the leader to hand over. If none is in reach, start an election."""
         term = self.current_term
         if self.node_id not in self.voters:
-            self.emit(HandoverFailed(subject=self.node_id, why="is no member"))
+            self.emit(HandoverFailed(subject=self.node_id, why="is not a member"))
             return
         if self.state == LEADER or await self.ask_for_handover():
             return
@@ -289,7 +289,7 @@ class Member(Replica):
         await self.sleep(self.options.election_timeout_min)
         if not leadership.is_over and self.successor == node:
             self.successor = None
-            self.emit(HandoverFailed(subject=node, why="has not taken over in time"))
+            self.emit(HandoverFailed(subject=node, why="did not become leader in time"))
 
     async def on_submit(self, submit: Submit) -> None:
         """Ignore a command during a handover, or the successor would never have the whole log. Its store repeats it."""

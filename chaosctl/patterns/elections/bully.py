@@ -310,7 +310,7 @@ class Member(Role["BullyOptions"]):
     async def refuse(self, request: Message, timer: TimerSetting | None = None) -> None:
         """Refuse a client, and name the coordinator if one is known."""
         hint = self.coordinator if self.coordinator != self.node_id else None
-        text = "no leader that a majority answers"
+        text = "no leader with a quorum"
         await self.reply(request, Error(code=ErrorCode.TEMPORARILY_UNAVAILABLE, text=text, leader=hint, timer=timer))
 
 

@@ -114,7 +114,7 @@ class Executor(Role[ExecutorOptions]):
         """Pass the work on to the leader's executor, once. If it fails or does not answer, so does the request."""
         leader = refusal.leader
         if leader is None or leader == self.node_id or work.forwarded:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this node does not lead", leader, timer=refusal.timer)
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "not the leader", leader, timer=refusal.timer)
         answer = await self.rpc(leader, on_behalf_of(Work(forwarded=True), work), self.timer("request_timeout"), WorkOk)
         await self.reply(work, WorkOk(holder=answer.holder, token=answer.token, position=answer.position))
 
@@ -131,7 +131,9 @@ class Resource(Role):
         """Do the work unless a later leader was here. It is on disk before the answer."""
         if self.is_fenced(write.token):
             self.emit(Fenced(token=write.token, holder=write.src, highest=self.highest_token))
-            raise RpcError(ErrorCode.PRECONDITION_FAILED, f"token {write.token}, and {self.highest_token} was here")
+            raise RpcError(
+                ErrorCode.PRECONDITION_FAILED, f"stale token {write.token}, the highest is {self.highest_token}"
+            )
         if not claim_request(self.store, write):
             return  # The client's request came twice, perhaps to two leaders.
         self.highest_token = max(self.highest_token, write.token)

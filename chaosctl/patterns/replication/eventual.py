@@ -308,7 +308,7 @@ class Replica(Role["EventualOptions"]):
         """Remove the element, as far as this node knows it."""
         elements = self.known_state(remove, Elements)
         if remove.element not in elements.read():
-            raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "nobody has shown that element here")
+            raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "this replica has not seen that element")
         await self.update(remove, elements.remove(remove.element), RemoveOk())
 
     def known_state(self, request: UpdateRequest, kind: type[StateT]) -> StateT:
@@ -427,7 +427,7 @@ class Replica(Role["EventualOptions"]):
             # client that the outcome is unknown.
             code = ErrorCode.TEMPORARILY_UNAVAILABLE if round_.update is None else ErrorCode.TIMEOUT
             timer = self.timer("request_timeout")
-            await self.reply(round_.request, Error(code=code, text="no quorum of copies", timer=timer))
+            await self.reply(round_.request, Error(code=code, text="no quorum of replicas", timer=timer))
 
     async def end_round(self, number: int) -> None:
         """End a request. After a read, update the replicas that were behind (read repair)."""

@@ -254,7 +254,7 @@ class Server(Role["PrimaryBackupOptions"]):
         if self.options.mode != "synchronous" or not view.backup:
             return
         if error := await self.replicate(view, entries, "request_timeout"):
-            raise RpcError(ErrorCode.TIMEOUT, "the backup did not confirm", timer=error.timer)
+            raise RpcError(ErrorCode.TIMEOUT, "the backup did not acknowledge", timer=error.timer)
 
     # The two copies.
 

@@ -159,7 +159,7 @@ def legs_of(request: Transfer | Order, options: AccountOptions) -> Effects:
     is_to_same_account = len(legs) < 2  # The two legs of such a transfer have the same key.
     if amount <= 0 or is_to_same_account or not accounts_exist:
         known = f"a0 to a{options.accounts - 1}, {options.items} items and {options.customers} customers"
-        raise RpcError(ErrorCode.MALFORMED_REQUEST, f"two accounts of {known}, and an amount above 0, please")
+        raise RpcError(ErrorCode.MALFORMED_REQUEST, f"needs two accounts of {known}, and an amount above 0")
     return legs
 
 
@@ -171,7 +171,7 @@ def gid_of(request: Transfer | Order) -> str:
 def check_guarantor(transfer: GuaranteedTransfer, options: AccountOptions) -> None:
     """Raise RpcError if the guarantor is no account, or takes part in the transfer."""
     if transfer.guarantor not in options.opening_balances() or transfer.guarantor in (transfer.source, transfer.dest):
-        raise RpcError(ErrorCode.MALFORMED_REQUEST, f"{transfer.guarantor}: a third account, please")
+        raise RpcError(ErrorCode.MALFORMED_REQUEST, f"{transfer.guarantor} must be a third account")
 
 
 def success_reply(request: Transfer | Order) -> TransferOk | OrderOk:

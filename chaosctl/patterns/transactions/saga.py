@@ -198,7 +198,7 @@ class Orchestrator(Role["SagaOptions"]):
                 last_error = error
             else:
                 return None
-        return RpcError(last_error.code, f"{step.participant} did not answer {tries} times", timer=last_error.timer)
+        return RpcError(last_error.code, f"{step.participant} timed out {tries} times", timer=last_error.timer)
 
     async def decide_to_compensate(self, gid: str, saga: Saga, failed_step: int, cause: Cause) -> None:
         """Save the decision to compensate all steps up to `failed_step`, which counts from 1.

@@ -105,5 +105,5 @@ class Arbiter(Role[LeaderWorkersOptions]):
     async def forward(self, request: Message, reply_type: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""
         if not self.view.leader:
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "nobody leads yet")
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "no leader yet")
         return await self.rpc(self.view.leader, request, self.timer("request_timeout"), reply_type)

@@ -256,7 +256,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         leader_term = self.leader_term
         assert leader_term is None or leader_term.epoch == self.epoch, "a supervisor leads only its newest epoch"
         if leader_term is None or not leader_term.is_serving or not leader_term.is_backed():
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this supervisor does not lead")
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "not the leader")
         return leader_term
 
     async def on_followed(self, followed: Followed) -> None:
