@@ -88,6 +88,14 @@ def test_drawn_experiment_round_trips():
 
 
 @pytest.mark.thorough
+def test_every_variation_of_a_rolling_restart_can_be_loaded():
+    given = load_file(EXPERIMENTS["raft/rolling-restart"], catalogue())
+    for seed in range(30):
+        drawn = draw_experiment(given, seed)
+        assert load(dump(drawn), catalogue()) == drawn, seed
+
+
+@pytest.mark.thorough
 def test_seeds_draw_different_subsets_of_the_faults():
     subsets = set()
     for faults in draw_schedules():

@@ -14,7 +14,7 @@ The faults are drawn from one random stream. If you add, remove or reorder a dra
 from collections.abc import Iterator, Sequence
 from random import Random
 
-from chaosctl.experiment.fault_table import FaultTable, When
+from chaosctl.experiment.fault_table import EACH, FaultTable, When
 from chaosctl.experiment.model import Experiment, means_clients
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, LinkFault
@@ -63,7 +63,9 @@ def vary_faults(experiment: Experiment, random: Random, *, moves_crashes: bool =
         has_lost_predecessor = fault.after is not None and fault.after not in chosen_names
         if has_lost_predecessor:
             changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
-        if has_own_start or has_lost_predecessor:
+        if fault.target == EACH:  # It keeps the file's timetable, which reaches the last node before the run ends.
+            changes.pop("every", None)
+        elif has_own_start or has_lost_predecessor:
             changes |= _draw_start(fault, experiment, start_times, random)
 
         yield fault.model_copy(update=changes)
