@@ -254,7 +254,7 @@ def test_xa_wins_on_the_fast_network_and_tcc_on_the_slow_one():
 
 def test_a_crash_shows_half_transfers_without_two_phases_and_a_normal_day_with_an_outbox():
     rows = read_table("fractured-reads")
-    whole_run, before = (f"audits that saw half a transfer, {when}" for when in ("whole run", "before the crash"))
+    whole_run, before = (f"audits that saw a partial transfer, {when}" for when in ("whole run", "before the crash"))
     assert min(rows[whole_run]) > 0
     assert max(rows[f"{whole_run}, highest"][:2]) < min(rows[f"{whole_run}, lowest"][2:])
 

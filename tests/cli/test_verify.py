@@ -127,7 +127,7 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
 
     assert '1  n2 receives hello from n1: text "<img>' in text
     report = stdout_of(re.search("Diagram: chaosctl (.*)", text)[1])
-    assert "exits on its own: " in report
+    assert "exits unexpectedly: " in report
     assert "\x1b" not in text + report
     stdout_of(re.search("Reproduce: chaosctl (.*)", text)[1])
     for page in ("verify/verify.html", "latest/report.html"):

@@ -55,7 +55,7 @@ def check_every_line(folder):
         elif match := re.fullmatch(r'(\d+) % of (?:"(.+)" )?operations(?: at (.+))? succeed until (\S+) s', text):
             percent, f, nodes, until = match.groups()
             files.check_share(time, float(until) * 1e9, f, nodes and re.split(", | and ", nodes), int(percent))
-        elif match := re.fullmatch("(.+) (exits on its own|starts again)", text):
+        elif match := re.fullmatch("(.+) (exits unexpectedly|starts again)", text):
             event = "exited" if "exits" in text else "started"
             assert (time, match[1], event) in [(row["time"], row["node"], row["event"]) for row in files.events]
         elif match := re.fullmatch(r"ballot (\d+)\.(\S+) chooses value (.+) \(accepted by (.+)\)", text):
@@ -110,7 +110,7 @@ def test_every_line_follows_from_the_files_of_a_run_with_servers(name, on_proces
 def test_node_that_a_disk_error_ends_is_listed(tmp_path):
     fault = 'faults=[{kind="disk", mode="fsync-error", target="leader", at="1s", duration="500ms"}]'
     lines = check_every_line(simulate_into(tmp_path, "raft/crash", [fault, "expect.thresholds=[]"]))
-    assert any(line.endswith("exits on its own") for line in lines)
+    assert any(line.endswith("exits unexpectedly") for line in lines)
     assert "the disk fault ends" in lines
 
 

@@ -120,5 +120,5 @@ def _cited_answer_ns(result: CheckResult, recording: Recording) -> int | None:
 
 
 def first_exit_ns(recording: Recording) -> int | None:
-    """Return when a node first exited on its own, without a fault that allows it."""
+    """Return when a node first exited unexpectedly, without a fault that allows it."""
     return next((event.time for event in events_of(recording, Exited) if not event.expected), None)

@@ -245,7 +245,7 @@ def _problem_counts(counts: object) -> str:
     """Format a node's problems from run.json, which is untrusted and may have any shape."""
     if not isinstance(counts, dict):
         return str(counts)
-    labels = {"died": "exited on its own"}
+    labels = {"died": "exited unexpectedly"}
     return ", ".join(f"{labels.get(kind, kind)} {count}x" for kind, count in counts.items())
 
 

@@ -116,7 +116,7 @@ class CounterexampleDiagram:
         is_evidence = row.id in self._cited_events
         if row.role == RUNNER:
             if row.event == Died.event_name():
-                yield note(text=printable(f"exits on its own: {row.fields.get('why')}"), kind="fault")
+                yield note(text=printable(f"exits unexpectedly: {row.fields.get('why')}"), kind="fault")
         elif change_in(row):
             text = event_words(row, info)
             if text and (row.time != 0 or is_evidence):  # The changes at time 0 are only the initial values.

@@ -67,7 +67,7 @@ class Notes:
         row = event.row
         if row.role == RUNNER:
             if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
-                text = "exits on its own"
+                text = "exits unexpectedly"
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=StepRank.ESSENTIAL)
         elif (rank := self._event_rank(event)) is not None:
             yield Note(

@@ -74,7 +74,7 @@ def _broadcast_storm_hint(run: StoredRun) -> Iterator[str]:
 
 
 def _stderr_of_suspects(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
-    """Quote the last error of each node that appears in the evidence or exited on its own."""
+    """Quote the last error of each node that appears in the evidence or exited unexpectedly."""
     in_evidence = {evidence.node for check in verdict.checks.values() for evidence in check.evidence}
     exited = {event.node for event in events_of(run.recording, Exited) if not event.expected}
     for node in run.recording.info.nodes:

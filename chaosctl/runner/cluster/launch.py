@@ -57,7 +57,7 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     databases: Mapping[str, str]
     """Maps a node to the address of its database server."""
     restarts_after_exit: bool
-    """Whether the runner restarts a node that exits on its own."""
+    """Whether the runner restarts a node that exits unexpectedly."""
     greeting: Callable[[str], dict[str, Any] | None]
     """Maps a node to a second request, such as `topology`, that it must answer before it is up."""
     start_timeout_ns: int

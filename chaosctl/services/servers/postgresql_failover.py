@@ -72,7 +72,7 @@ class FailoverAgent(NamedTuple):
     """The folder of pg_ctl and pg_basebackup."""
 
     def run(self) -> int:
-        """Supervise the server until it exits on its own, and return its exit status."""
+        """Supervise the server until it exits unexpectedly, and return its exit status."""
         if not Path(self.data_folder).exists():
             self._copy_primary()
         server = subprocess.Popen(self.server_command)

@@ -132,7 +132,7 @@ def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     assert "n2 exited unexpectedly" in run.why
     assert "status 7" in run.why
     assert problem_counts(run) == {"n2": {"died": 1}}
-    assert "n2: exited on its own 1x" in problem_report(run)
+    assert "n2: exited unexpectedly 1x" in problem_report(run)
     assert (run.finished.folder / "nodes" / "n2" / "stderr.log").read_text() == "the disk is \x1b[5mon fire\n"
 
 

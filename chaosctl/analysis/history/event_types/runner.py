@@ -386,7 +386,7 @@ class Problem(RunnerEvent):
 
 
 class Died(Problem):
-    """A node exited on its own."""
+    """A node exited unexpectedly."""
 
     status: int | None = None
 

@@ -277,7 +277,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     tells_loss: bool = False
     """Whether `why` and the evidence already describe lost writes, so that reports need not describe them again."""
     has_exits: bool = False
-    """Whether the finding is that a node has exited on its own."""
+    """Whether the finding is that a node has exited unexpectedly."""
     leaderless_ns: int = 0
     """For how long a healthy majority had no leader, if that is the finding."""
     stable_latency_ms: tuple[int, int] | None = None
