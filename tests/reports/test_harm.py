@@ -82,6 +82,15 @@ def test_lost_writes_come_before_the_stale_read(judged):
     assert summary.rows[0].value in page.render(run)
 
 
+def test_a_fault_is_not_blamed_for_a_write_that_another_may_have_lost(judged):
+    builder = service().call(50, 5, node="n1", f="write", value=[1, 7])  # No client reads this key until the end.
+    history(builder, LOST_IN_PARTITION)
+    for node in NODES:
+        builder.call(FINAL_MS + 1000, 5, node=node, f="read", value=[1, None], final=True)
+    sentence = summary_of(judged(with_faults(builder))).sentence
+    assert re.search(r"so at least 1 acknowledged write was lost \((at least )?2 in the whole run\)", sentence)
+
+
 @pytest.mark.parametrize(("written_ms", "sentence"), [(FINAL_MS - 100, None), (5000, "write is lost on n2.")])
 def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, written_ms, sentence):
     run = judged(history(service(), f"100 n1 w1; {written_ms} n1 w2; end n1 r2; end n2 r1"))

@@ -2,7 +2,7 @@
 
 A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst anomaly:
 
-    At least 19 acknowledged writes are lost. n1 acknowledged the first of them during isolate-n1.
+    At least 19 acknowledged writes are lost. n1 acknowledged one of them during isolate-n1.
 """
 
 from chaosctl.analysis.history.files.findings import CheckResult
@@ -52,13 +52,13 @@ def _where_lost(recording: Recording) -> str:
 
 
 def _when_lost(run: StoredRun) -> str:
-    """Return a sentence that ties the first lost write to its fault, or "" if the run does not show which fault."""
+    """Return a sentence that ties a lost write to its fault, or "" if the run does not show which fault."""
     recording = run.recording
     losses = main_losses(recording)
     if not losses or not Phases.of(recording).faults:
         return ""
     write, read, faults = losses[0]
-    which_write = "it" if len(visibility_of(recording).lost) == 1 else "the first of them"
+    which_write = "it" if len(visibility_of(recording).lost) == 1 else "one of them"
     if not faults:
         return f"Reads missed {which_write} before any fault."
     if not are_one_cause(recording, faults):

@@ -20,6 +20,7 @@ from chaosctl.analysis.history.leadership import leader_at, overlaps_of, terms_o
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut
+from chaosctl.analysis.verdict.losses import losses_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.reports.details.anomalies import FoundAnomaly, failed_checks, found_anomalies
@@ -51,7 +52,7 @@ def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
     anomaly = _main_anomaly(run)
     name = anomaly.check if anomaly else next(iter(checks))
     if anomaly and anomaly.damage:
-        outcome = _damage_clause(anomaly.damage)
+        outcome = _traced_damage_clause(run, anomaly, anomaly.damage)
     else:
         outcome = _finding_clause(recording, name, checks[name].why)
         if cut := fatal_last_power_cut(recording):
@@ -60,6 +61,17 @@ def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
     if not Phases.of(recording).faults and not may_lose_messages:
         return f"without any fault, {outcome}"
     return _lead_up(run, anomaly, diagram, _seen_ns(checks[name], anomaly)) + outcome
+
+
+def _traced_damage_clause(run: StoredRun, anomaly: FoundAnomaly, damage: Damage) -> str:
+    """Tell the damage that follows from the proven causes. Other faults may have lost the rest of the lost writes."""
+    causes = _causes_of(run, anomaly)
+    losses = losses_of(run.recording) if anomaly.counted_as == "lost-writes" else []
+    traced = [loss for loss in losses if loss.candidates and all(fault in causes for fault in loss.candidates)]
+    if len(traced) in (0, len(losses)):
+        return _damage_clause(damage)
+    total = f"at least {damage.amount}" if damage.is_lower_bound else str(damage.amount)
+    return f"{_damage_clause(replace(damage, amount=len(traced), is_lower_bound=True))} ({total} in the whole run)"
 
 
 def _lead_up(run: StoredRun, anomaly: FoundAnomaly | None, diagram: Diagram | None, seen_ns: int) -> str:
