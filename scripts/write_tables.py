@@ -146,7 +146,7 @@ def _crash_table(rows: Sequence[dict[str, Any]]) -> list[str]:
 
 
 def _crash_outcome(row: dict[str, Any]) -> str:
-    return f"{row['outcome']}; others wait for the restart" if row["blocked"] else row["outcome"]
+    return f"{row['outcome']}; others block until the restart" if row["blocked"] else row["outcome"]
 
 
 def _verdict(column: dict[str, Any]) -> str:

@@ -18,17 +18,17 @@ _FILE_NAME = re.compile(r"\w[\w.-]*\.[a-z]+")
 
 
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
-    """Describe a system with its options and its size: "paxos (backoff 20ms), 5 nodes"."""
+    """Describe a system with its options and its size: "paxos (backoff=20ms), 5 nodes"."""
     noun = "node" if nodes == 1 else "nodes"
     return f"{system_with_options(system, broken, options)}, {nodes} {noun}"
 
 
 def system_with_options(system: str, broken: str | None, options: Mapping[str, object]) -> str:
-    """Describe a system without its size: "paxos (backoff 20ms)"."""
+    """Describe a system without its size: "paxos (backoff=20ms)"."""
     settings = [f"broken variant {broken}"] if broken else []
     for name, value in options.items():
         text = value if isinstance(value, str) else toml_text(value)
-        settings.append(f"{name} {text}")
+        settings.append(f"{name}={text}")
     if settings:
         system += f" ({', '.join(settings)})"
     return system

@@ -450,8 +450,8 @@ class DatabaseOptions(Options, frozen=True):
     """Options of patterns that store rows in a database."""
 
     backend: Backend | list[Backend] = "embedded"
-    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. Nodes take the entries of a
-    list in turn.
+    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. A list is assigned to the
+    nodes round-robin.
     """
 
     def backends(self, nodes: Sequence[str]) -> dict[str, Backend]:

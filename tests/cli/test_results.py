@@ -98,7 +98,7 @@ def read_table(command: str) -> dict[str, list[float | str]]:
     rows = {}
     for line in lines:
         label, *cells = line.strip("| ").split(" | ")
-        if label == "... lowest and highest":
+        if label == "... min to max":
             above = next(reversed(rows))
             rows[f"{above}, lowest"] = [parse_cell(cell.split(" .. ")[0]) for cell in cells]
             rows[f"{above}, highest"] = [parse_cell(cell.split(" .. ")[-1]) for cell in cells]
@@ -150,7 +150,7 @@ def test_replicas_need_ten_times_the_messages_and_answer_later():
     paxos = store_results("multi-paxos")
     single = store_results("single")
     assert paxos["messages per operation"] == pytest.approx(10 * single["messages per operation"], rel=0.2)
-    assert paxos["latency before, median"] > single["latency before, median"]
+    assert paxos["steady-state latency, median"] > single["steady-state latency, median"]
 
 
 def test_a_majority_loses_nothing_and_equal_halves_stop():
@@ -192,7 +192,7 @@ def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
     without_standby, *_ = rows["availability during the fault"]
     assert without_standby == 0
 
-    for cost in ("fsyncs per operation", "latency before, median"):
+    for cost in ("fsyncs per operation", "steady-state latency, median"):
         _, hot_manual, hot_automatic, cold_manual, cold_automatic = rows[cost]
         assert min(hot_manual, hot_automatic) > max(cold_manual, cold_automatic)
 
@@ -228,7 +228,7 @@ def test_message_patterns_need_one_node_and_the_others_two():
     assert 35 < two_phase_commit < min(tcc, saga, message_transaction, outbox)
 
 
-@pytest.mark.parametrize("cost", ["latency before, median", "fsyncs per transfer"])
+@pytest.mark.parametrize("cost", ["steady-state latency, median", "fsyncs per transfer"])
 def test_an_outbox_costs_least(cost):
     *others, outbox = read_table("transfers/participant-crash")[cost]
     assert outbox < min(others)
@@ -239,7 +239,7 @@ def test_two_phase_commit_needs_one_round_more_than_tcc():
     rows = read_table("transfers/participant-crash")
     two_phase_commit, tcc, *_ = rows["messages per transfer"]
     assert two_phase_commit / tcc == pytest.approx(3 / 2, rel=0.05)
-    two_phase_commit_ms, *others_ms = rows["latency before, median"]
+    two_phase_commit_ms, *others_ms = rows["steady-state latency, median"]
     assert two_phase_commit_ms > max(others_ms)
     two_phase_commit_syncs, tcc_syncs, *_ = rows["fsyncs per transfer"]
     assert tcc_syncs > two_phase_commit_syncs

@@ -53,7 +53,7 @@ def test_pass_says_how_far_it_holds():
 
     assert re.search(r"operations +timers +crashes +duplicates +slow fsyncs +states\n +1 +0 +0 +0 +0 +\d+", text)
     for report in (text, Path("results/tcc/verify/verify.html").read_text()):
-        for words in ("No violation within these bounds", "1. transfer", "atomic-commit", "held fixed"):
+        for words in ("No violation within these bounds", "1. transfer", "atomic-commit", "assumptions"):
             assert words in report
         assert re.search("needs a quiescent final state: .*progress", report)
     assert "tcc/verify/verify.html" in Path("results/index.html").read_text()

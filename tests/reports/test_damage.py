@@ -110,7 +110,7 @@ def test_only_a_transfer_that_lacks_a_commit_stays_partially_committed(simulate,
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("experiment", "denial"),
-    [("two-phase-commit/heur-commit", "caught no transaction"), ("eventual/volatile-hints", "may be lost")],
+    [("two-phase-commit/heur-commit", "hit no transaction"), ("eventual/volatile-hints", "may be lost")],
 )
 def test_damage_is_told_in_one_block_that_no_row_contradicts(simulate, experiment, denial):
     rows = summary_of(stored(simulate(experiment))).rows

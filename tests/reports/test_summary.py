@@ -44,7 +44,7 @@ def test_sides_do_not_hide_other_faults(store):
     """Of 200 operations in the partition, 100 succeed. So do all 100 in the pause. Shares are rounded down."""
     builder = run_with_isolated_node().fault(200, 700, "pause", targets=["n2"])
     assert [row.text for row in summary_of(store(builder, PASS)).metrics] == [
-        "66.6 % during faults, within 1 s",
+        "66.6 % during faults, timeout 1 s",
         "100 % on the majority side",
         "0 % on the minority side",
     ]
@@ -59,7 +59,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     summary = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
     assert [(row.name, row.value) for row in summary.rows if row.name != "consistency"] == [
         ("downtime", "1.00 s"),
-        ("availability", "0 % during faults, within 2 s"),
+        ("availability", "0 % during faults, timeout 2 s"),
         ("availability", "100 % overall"),
     ]
 

@@ -160,7 +160,7 @@ class Siblings:
 
 
 class ConflictingWrites:
-    """Acknowledged account entries that share their place in the statement with another one.
+    """Acknowledged account entries that have the same ledger index as another one.
 
     An entry is a deposit or a withdrawal, and its place is its line number in the account's statement. If two leaders
     each acknowledge an entry as line 7, that makes 2 conflicting writes.

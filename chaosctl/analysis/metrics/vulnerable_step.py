@@ -28,7 +28,7 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.node.pattern import VulnerableStep
 from chaosctl.support.text import plural
 
-CAUGHT_NONE = "caught no transaction in flight at the vulnerable step"
+CAUGHT_NONE = "hit no transaction in its window of vulnerability"
 
 MUCH_LONGER = 2
 """One time is much longer than another if it is more than this many times as long."""

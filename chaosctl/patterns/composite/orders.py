@@ -674,7 +674,7 @@ ORDERS = Pattern(
         Reserve: "reserve a unit for order {number}",
         Settled: "settles order {order}: it is {status}",
     },
-    cost_metrics={"convergence-time": "with an order not yet settled everywhere"},
+    cost_metrics={"convergence-time": "until all services agreed on an order"},
     options=OrdersOptions,
     settle=1.0,
     broken={

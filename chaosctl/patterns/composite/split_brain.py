@@ -53,7 +53,7 @@ class Book(Request):
     amount: int
     forwarded: bool = False
 
-    caption = "book {amount}"
+    caption = "post {amount}"
 
 
 class BookOk(Message):
@@ -62,7 +62,7 @@ class BookOk(Message):
     place: int
     balance: int
 
-    caption = "book ok"
+    caption = "post ok"
 
 
 class Balance(Message):
@@ -87,7 +87,7 @@ class Statement(Message):
 
     forwarded: bool = False
 
-    caption = "statement"
+    caption = "read ledger"
 
 
 class StatementOk(Message):
@@ -95,7 +95,7 @@ class StatementOk(Message):
 
     entries: list[Entry]
 
-    caption = "statement ok"
+    caption = "ledger"
 
 
 class WhoIsFollowed(Message):

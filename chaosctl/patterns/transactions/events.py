@@ -96,7 +96,7 @@ class Decided(Event):
     participants: Sequence[str]
     cause: str | UnsetType = UNSET
 
-    caption = "decides to {decision}, cause {cause}"
+    caption = "decides to {decision}, reason: {cause}"
     cells = {"decision": "{decision}"}
 
 
@@ -164,9 +164,9 @@ class EmptyRollback(Event):
 
     gid: str
 
-    caption = "has nothing to undo"
+    caption = "empty rollback"
     is_milestone = True
-    cells = {"branch": "nothing to undo"}
+    cells = {"branch": "empty rollback"}
 
 
 class AcceptedTransfer(Event):

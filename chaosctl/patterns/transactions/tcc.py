@@ -539,7 +539,7 @@ TCC = Pattern(
     key_steps={
         Try: "Try: reserve what this transaction needs",
         Reserved: "saves its Try, and holds no lock, so others proceed",
-        Decided: "saves its decision to {decision}, cause {cause}",
+        Decided: "saves its decision to {decision}, reason: {cause}",
         Confirm: "Confirm, to each: commit the reservation",
         Cancel: "Cancel, to each: undo the Try",
         Cancelled: "releases its reservation",

@@ -91,7 +91,7 @@ class Work(Message):
     timeout: float
     covers: Effects = msgspec.field(default_factory=dict)
 
-    caption = "work {effects}"
+    caption = "update {effects}"
 
 
 class Worked(Message):
@@ -99,7 +99,7 @@ class Worked(Message):
 
     gid: str
 
-    caption = "work done"
+    caption = "update ok"
 
 
 class Prepare(Message):

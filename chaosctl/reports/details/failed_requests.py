@@ -1,6 +1,6 @@
 """Tells why operations were not served, in tables with a row for each reason.
 
-    142  47.3 %  timed out after `request_timeout`, 400 ms, a default.
+    142  47.3 %  timed out after `request_timeout`, 400 ms (default).
 
 There is a table for the whole run and a table for the time during faults, because their availabilities count different
 operations. The availability of the whole run leaves out the grace period. The availability during faults also counts an
@@ -82,7 +82,9 @@ def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
         share = _share_text(sum(reason.share for reason in reasons))
         amount = f"{count}, or {share} of {whole}"
         title = (
-            f"Failed or late during faults: {amount} in that phase" if phase == FAULTS else f"Failed or late: {amount}"
+            f"Errors and timeouts during faults: {amount} in that phase"
+            if phase == FAULTS
+            else f"Errors and timeouts: {amount}"
         )
         tables.append(FailedRequestsTable(title, rows))
     return tables
@@ -131,7 +133,7 @@ def _quote(reason: FailureReason) -> str:
 
 
 def _time(reason: FailureReason) -> str:
-    """Return the timeout that ended a wait, such as "`retry`, 100 ms, a default".
+    """Return the timeout that ended a wait, such as "`retry`, 100 ms (default)".
 
     If the wait was not as long as the option says, the text begins with its length, as in "twice `retry`, 100 ms".
     """
@@ -139,7 +141,7 @@ def _time(reason: FailureReason) -> str:
     value_s = waited_s if reason.option_seconds is None else reason.option_seconds
     setting = f"`{printable(reason.option)}`, {_duration(value_s)}"
     if reason.is_default:
-        setting += ", a default"
+        setting += " (default)"
     for factor, words in MULTIPLES.items():
         if isclose(waited_s, factor * value_s):
             return words + setting

@@ -68,7 +68,9 @@ def summary(document: VerifyDocument) -> Iterator[str]:
         if violation["why"] != document["why"]:
             yield printable(violation["why"])
         count = len(violation["steps"])
-        yield printable(f"A run of {count} {plural(count, 'step')} violates {', '.join(violation['violates'])}.")
+        yield printable(
+            f"A counterexample of {count} {plural(count, 'step')} violates {', '.join(violation['violates'])}."
+        )
     elif document["is_memory_full"]:
         yield "The search reached the limit of --memory, so the bounds stopped growing."
     if document["is_interrupted"]:
@@ -110,7 +112,7 @@ def next_commands(violation: Violation) -> dict[str, str]:
 def swarm_line(swarm: SweepDocument) -> str:
     """Return what the seeds have done beside the exhaustive search."""
     if not swarm["seeds"]:
-        return "No seed of the swarm has finished."
+        return "No randomized run has finished."
     counts = f"{swarm['failed']:,} of {swarm['seeds']:,} {plural(swarm['seeds'], 'seed')} of the swarm failed."
     return f"{counts} {sweep_text.faults_line(swarm)}"
 
@@ -137,10 +139,10 @@ def coverage_rows(document: VerifyDocument) -> Iterator[tuple[str, str]]:
         undecided[why].append(check)
     texts_by_label = {
         "operations": [f"{number}. {text}" for number, text in enumerate(operations, 1)],
-        "compared": [", ".join(document["compared"]) or "nothing"],
+        "checked": [", ".join(document["compared"]) or "nothing"],
         "invariants": [", ".join(document["invariants"])] if document["invariants"] else [],
-        "undecided": [f"{why}: {', '.join(checks)}" for why, checks in undecided.items()],
-        "held fixed": document["held_fixed"],
+        "not checked": [f"{why}: {', '.join(checks)}" for why, checks in undecided.items()],
+        "assumptions": document["held_fixed"],
     }
     for label, texts in texts_by_label.items():
         for number, text in enumerate(texts):

@@ -1,7 +1,7 @@
 """A sequence diagram, and its rows.
 
 A run has thousands of steps (steps.py), and a reader wants about 30 rows. So `Diagram.rows` joins equal steps, keeps
-the most important ones (row_choice.py), and marks the folds between them with a row such as "3 more arrows".
+the most important ones (row_choice.py), and marks the folds between them with a row such as "3 more messages".
 
 Each row also has the status of every lifeline: running, leader, paused or down.
 """
@@ -211,11 +211,11 @@ class Diagram:
 
 
 def _fold_mark(hidden: Sequence[Step]) -> Note | None:
-    """Return a note such as "3 more arrows", or None if only notes are hidden."""
+    """Return a note such as "3 more messages", or None if only notes are hidden."""
     count = sum(isinstance(step, Arrow) for step in hidden)
     if not count:
         return None
-    text = f"{count} more {plural(count, 'arrow')}"
+    text = f"{count} more {plural(count, 'message')}"
     return Note(time_ns=hidden[-1].time_ns, text=text, kind="fold", folded=tuple(hidden))
 
 

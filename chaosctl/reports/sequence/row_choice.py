@@ -56,7 +56,7 @@ class RowChooser:
             self._keep_if_room(self._with_causes({position}))
 
     def _close_folds_of_one_arrow(self) -> None:
-        """Show an arrow in place of the mark "1 more arrow", which takes as much room."""
+        """Show an arrow in place of the mark "1 more message", which takes as much room."""
         for position in sorted(self._kept):
             if position + 2 in self._kept and isinstance(self._steps[position + 1], Arrow):
                 self._keep_if_room(self._with_causes({position + 1}))
@@ -79,7 +79,7 @@ class RowChooser:
 def rows_needed(steps: Sequence[Step], positions: set[int]) -> int:
     """Count a row for each position, and one for each later fold that hides an arrow.
 
-    Of arrows 1 to 7, keeping 2, 3 and 6 takes five rows: 2, 3, "2 more arrows", 6, "1 more arrow".
+    Of arrows 1 to 7, keeping 2, 3 and 6 takes five rows: 2, 3, "2 more messages", 6, "1 more message".
     """
     rows = len(positions)
     for above, below in pairwise([*sorted(positions), len(steps)]):

@@ -117,7 +117,7 @@ class _Layout:
         nodes = [lifeline for lifeline in lifelines if lifeline.roles]
         if len(nodes) > 1 and len(nodes[0].roles) > 1 and all(node.roles == nodes[0].roles for node in nodes):
             yield from self._headings([Lifeline(name) for name, _ in lifelines])
-            common = " " * self._columns[nodes[0].name] + f"each is {', '.join(nodes[0].roles)}"
+            common = " " * self._columns[nodes[0].name] + f"roles of each: {', '.join(nodes[0].roles)}"
             yield printable(common, self._width)
         else:
             yield from self._headings(lifelines)

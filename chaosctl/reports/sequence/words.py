@@ -110,7 +110,7 @@ def sent_words(call: Call) -> str:
 def answer_words(call: Call) -> str:
     """Return "ok: value 36", without what only repeats the request. An error names its operation: "read: timeout"."""
     if call.outcome != "ok":
-        return printable(f"{call.invoked.f}: {call.error or 'no answer'}")
+        return printable(f"{call.invoked.f}: {call.error or 'no response'}")
     match call.invoked.f, call.invoked.value, call.result:
         case "txn", _, list() as steps if words := _transaction_words(steps, is_answer=True):
             return f"ok: {words}"
@@ -176,13 +176,13 @@ def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
 
 
 def point_words(point: str) -> str:
-    """Turn "role.send.vote:post" into 'after sending vote', and "role.decision:pre" into 'before saving "decision"'."""
+    """Turn "role.send.vote:post" into 'after sending vote', and "role.log:pre" into 'before its disk write "log"'."""
     _role, _, step = point.partition(".")
     call, _, side = step.partition(":")
     name, _, message = call.partition(".")
     if name == "rpc" and side == "post":
         return f"after the response to {message}"
-    action = f"sending {message}" if message else f'saving "{name}"'
+    action = f"sending {message}" if message else f'its disk write "{name}"'
     return f"before {action}" if side == "pre" else f"after {action}"
 
 

@@ -187,7 +187,11 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
         if loss:
             yield loss
         has_other_cause = loss and _blames_another_fault(check, run.recording)
-        yield f"Apart from that, {failed[0]}: {check.why}" if has_other_cause else f"{failed[0]}: {check.why}"
+        yield (
+            f"Also failed, with another cause: {failed[0]}: {check.why}"
+            if has_other_cause
+            else f"{failed[0]}: {check.why}"
+        )
     elif unmet:
         yield unmet_threshold(run, unmet[0])
         yield from (evidence.text for evidence in unmet[0].evidence)

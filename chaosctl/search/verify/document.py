@@ -225,7 +225,7 @@ def _why_no_pass(search: Verification, passing: Finished | None, coverage: _Cove
             return f"{name} should fail, but it {_why_undecided(search, name)}."
     if passing is None:
         advice = "Allow more time or more timers, or use `chaosctl explore`."
-        return f"No check of the pattern compared anything within the finished bounds, so they prove nothing. {advice}"
+        return f"No check of the pattern was exercised within the explored bounds, so they prove nothing. {advice}"
     if not scope.has_named_bounds:
         return "This is not a pass, because the file sets no bounds, and a longer search may find a bug."
     return ""
@@ -235,9 +235,9 @@ def _why_unfinished(search: Verification) -> str:
     """Return which bounds the search should have finished and did not, or "" if it got far enough."""
     scope = search.scope
     if not search.finished:
-        return f"The search did not finish even the smallest bounds. {_what_ended(search)}"
+        return f"The search did not exhaust even the smallest bounds. {_what_ended(search)}"
     if scope.has_named_bounds and not any(each.bounds == scope.limits for each in search.finished.values()):
-        return f"The search did not finish the bounds in [verify]. {_what_ended(search)}"
+        return f"The search did not exhaust the state space within [verify]. {_what_ended(search)}"
     return ""
 
 
@@ -246,7 +246,7 @@ def _with_search_extent(why: str, search: Verification, passing: Finished | None
     if search.finished:
         best = passing or max(search.finished.values())
         if missing := _missing_causes(search.scope, best):
-            why += f" The best finished bounds allow {' and '.join(missing)}."
+            why += f" The largest fully explored bounds allow {' and '.join(missing)}."
 
     work = f"{search.state_count:,} {plural(search.state_count, 'state')}"
     if search.swarm:
@@ -317,7 +317,7 @@ def _why_undecided(search: Verification, name: str) -> str:
         return WHY_NOT_JUDGED[timing_of(load_check(name))]
     if name in search.judge.message_readers:
         return "needs the message log, which only random runs have"
-    return "had nothing to compare"
+    return "was not exercised"
 
 
 def _compares_final_reads(search: Verification, name: str) -> bool:

@@ -35,11 +35,11 @@ def written_since(time_s: float, places: Iterable[str]) -> list[str]:
 
 def _files(place: str) -> Iterator[str]:
     yield from (place, f"{place}-wal")
-    for folder, subfolders, names in os.walk(place):
+    for folder, subdirectories, names in os.walk(place):
         if folder in KERNEL_FOLDERS or os.path.isfile(f"{folder}/latest/run.json"):  # The latter has other runs.
-            subfolders.clear()
+            subdirectories.clear()
             continue
-        subfolders[:] = [name for name in subfolders if name not in CODE_FOLDERS]
+        subdirectories[:] = [name for name in subdirectories if name not in CODE_FOLDERS]
         yield from (f"{folder}/{name}" for name in names)
 
 

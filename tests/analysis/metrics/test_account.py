@@ -1,7 +1,7 @@
 """Metrics of a split brain, from a run written by hand.
 
 Both sides of the split pay out of one account. `place` is the position that a node gave an entry, so two entries with
-one place conflict. The final statement lists the surviving entries as [number, signed amount]. Times are in ms.
+one place conflict. The final ledger lists the surviving entries as [number, signed amount]. Times are in ms.
 """
 
 import pytest

@@ -59,7 +59,7 @@ def test_evidence_names_the_lost_writes(simulate):
     evidence_texts = [evidence.text for evidence in check.evidence]
     assert "acknowledged withdrawal" in evidence_texts[0]
     assert "discarded" in evidence_texts[-2]
-    assert "the final statement" in evidence_texts[-1]
+    assert "the final ledger" in evidence_texts[-1]
 
 
 @pytest.mark.thorough

@@ -61,7 +61,7 @@ def test_endless_search_can_be_interrupted_and_claims_only_the_finished_bounds()
 
     result = result_of(search, on_progress=interrupt)
 
-    assert_unknown(result, "did not finish the bounds in [verify]")
+    assert_unknown(result, "did not exhaust the state space within [verify]")
     assert [each["timers"] for each in result["finished"]] == [0]
     assert result["exit_code"] == ExitCode.INTERRUPTED
 

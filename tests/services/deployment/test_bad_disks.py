@@ -133,7 +133,7 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
         long("remove", "exits", "pass", "n2 stayed down"),
         long("flip", "hangs", "pass", "n2 stayed down"),
         long("flip", "refuses", "pass", "n2 did not serve every final read"),
-        long("flip", "spreads", "fail: progress: n1, n3 did not serve", ""),
+        long("flip", "spreads", "fail: progress: n1, n3 remained unavailable", ""),
     ],
 )
 def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict, words):

@@ -52,7 +52,7 @@ class Obedience:
                     highest = event
                 elif event.epoch < highest.epoch and isinstance(event, TaskStarted):
                     finding = violated(
-                        f"{node} started a task of epoch {event.epoch} after it had followed epoch {highest.epoch}.",
+                        f"{node} started a task of epoch {event.epoch} after it had accepted epoch {highest.epoch}.",
                         event_evidence(highest, f"followed epoch {highest.epoch}"),
                         event_evidence(event, f"started task {event.task} of epoch {event.epoch}"),
                     )

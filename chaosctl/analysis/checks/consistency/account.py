@@ -1,7 +1,7 @@
 """Checks for one replicated account: acknowledged entries survive, answers are consistent, and no money is paid twice.
 
 An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `place`, the number
-of entries so far. At the end of the run, clients ask each node for its *final statement*, which lists all entries in
+of entries so far. At the end of the run, clients ask each node for its *final ledger*, which lists all entries in
 order. If that order fits every answer and real time, it is a linearization (M. Herlihy, J. Wing, "Linearizability",
 1990). So these checks need not search for an order.
 
@@ -46,7 +46,7 @@ MAX_SHOWN_LOST_ENTRIES = 5
 
 
 class AcknowledgedKept:
-    """Every acknowledged deposit and withdrawal is in the final statement of every node."""
+    """Every acknowledged deposit and withdrawal is in the final ledger of every node."""
 
     anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
@@ -57,7 +57,7 @@ class AcknowledgedKept:
         statements = _final_statements(recording)
         acknowledged = _acknowledged_calls(recording)
         if not statements:
-            return too_few_operations(recording, "No client received a final statement.")
+            return too_few_operations(recording, "No client received a final ledger.")
         if not acknowledged:
             return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
 
@@ -66,7 +66,7 @@ class AcknowledgedKept:
             lost = [call for call in acknowledged if _entry_of(call) not in listed]
             if lost:
                 return _report_lost_entries(recording, statement, lost, len(acknowledged))
-        return passed("The final statement lists all acknowledged entries.", acknowledged=len(acknowledged))
+        return passed("The final ledger lists all acknowledged entries.", acknowledged=len(acknowledged))
 
 
 class AcknowledgedCopied:
@@ -99,7 +99,7 @@ class AcknowledgedCopied:
 
 
 class StatementOrder:
-    """Every response matches the order of the final statement: the account was linearizable."""
+    """Every response matches the order of the final ledger: the account was linearizable."""
 
     anomaly = Anomaly("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.END_OF_RUN
@@ -109,7 +109,7 @@ class StatementOrder:
         opening = recording.info.int_option("opening")
         statements = _final_statements(recording)
         if not statements:
-            return too_few_operations(recording, "No client received a final statement.")
+            return too_few_operations(recording, "No client received a final ledger.")
         if opening is None:
             return too_few_operations(recording, "The opening balance is not declared.")
 
@@ -124,7 +124,7 @@ class StatementOrder:
             return finding.with_damage(*violations[0].damage)
         if not _answers(recording):
             return too_few_operations(recording, "No client received a balance.")
-        return passed("The final statement matches every response.", entries=len(longest.entries))
+        return passed("The final ledger matches every response.", entries=len(longest.entries))
 
 
 class NeverOverdrawn:
@@ -179,7 +179,7 @@ class _Statement(NamedTuple):
     entries: list[_AccountEntry]
 
     def evidence(self) -> Evidence:
-        text = f"{self.call.last.node} returned the final statement with {_entry_count_text(len(self.entries))}"
+        text = f"{self.call.last.node} returned the final ledger with {_entry_count_text(len(self.entries))}"
         return operation_evidence(self.call.last, text)
 
 
@@ -226,7 +226,7 @@ def _report_lost_entries(
 ) -> CheckResult:
     entries_are = "entry is" if len(lost) == 1 else "entries are"
     finding = violated(
-        f"{len(lost)} acknowledged account {entries_are} missing from the final statement.",
+        f"{len(lost)} acknowledged account {entries_are} missing from the final ledger.",
         *map(_acknowledgement_evidence, lost[:MAX_SHOWN_LOST_ENTRIES]),
         *_discard_evidence(recording, _entry_of(lost[0])),
         statement.evidence(),
@@ -267,17 +267,17 @@ def _required_replicas(recording: Recording) -> int:
     return (len(recording.info.nodes) + 1) // 2
 
 
-# Answers that contradict the final statement.
+# Answers that contradict the final ledger.
 
 
 def _find_inconsistent_statements(statements: list[_Statement], longest: _Statement) -> Iterator[CheckResult]:
     """Find statements that are not a prefix of the longest one, or that repeat an entry."""
     for statement in statements:
         if statement.entries != longest.entries[: len(statement.entries)]:
-            finding = violated("The final statements of two nodes differ.", statement.evidence(), longest.evidence())
-            yield at_least_one(finding, "replica", "with a different final statement")
+            finding = violated("The final ledgers of two nodes differ.", statement.evidence(), longest.evidence())
+            yield at_least_one(finding, "replica", "with a different final ledger")
         if len({entry.number for entry in statement.entries}) < len(statement.entries):
-            finding = violated("The final statement lists an entry twice.", statement.evidence())
+            finding = violated("The final ledger lists an entry twice.", statement.evidence())
             yield at_least_one(finding, "write", "applied twice")
 
 
@@ -304,9 +304,9 @@ def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) 
         contradiction = f"does not have {_entry_text(call)} there"
     else:
         return
-    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {contradiction}."
+    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final ledger {contradiction}."
     finding = violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
-    yield at_least_one(finding, "response", "inconsistent with the final statement", MISSING_WRITES)
+    yield at_least_one(finding, "response", "inconsistent with the final ledger", MISSING_WRITES)
 
 
 def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
@@ -335,7 +335,7 @@ def _find_refused_but_listed(recording: Recording, statement: _Statement) -> Ite
     for call in calls_of(recording):
         if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "fail" and _entry_of(call).number in listed:
             refusal = f"{call.last.node} rejected {_entry_text(call)}"
-            why = f"{refusal}, but the final statement lists it."
+            why = f"{refusal}, but the final ledger lists it."
             finding = violated(why, operation_evidence(call.last, refusal), statement.evidence())
             yield at_least_one(finding, "rejected write", "applied")
 

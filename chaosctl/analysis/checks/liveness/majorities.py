@@ -31,7 +31,7 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, pas
 
 
 class MajorityGoesOn:
-    """During a fault, a healthy majority has a leader within `recovery_timeout`, and a store does not need every node.
+    """During a fault, a healthy majority has a leader within `recovery_timeout`, and a store stays available.
 
     A service gets this check if three or more of its nodes are peers, unless it promises `no-failover`. Nodes are
     healthy if no fault affects them, their links to each other, or another service. A leader that is only slow, stalled

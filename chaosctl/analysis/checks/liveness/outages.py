@@ -166,15 +166,15 @@ def _may_have_lost_each_attempt(recording: Recording, outage: NotRecovered, oper
 
 
 def _symptom_text(outage: NotRecovered, worst: UnavailableOperation) -> str:
-    """Describe the worst operation, with all nodes that fail it alike: "n1, n2 did not serve write"."""
+    """Describe the worst operation, with all nodes that fail it alike: "n1 remained unavailable for write"."""
     alike = [other for other in outage.unserved if other.kind == worst.kind and other.is_required == worst.is_required]
     nodes = ", ".join(dict.fromkeys(other.node for other in alike if other.key == worst.key))
     match worst.symptom:
         case "fails":
             operation = f"the final {worst.kind}" if worst.is_final else worst.kind
             if worst.key:
-                operation += f" for key {worst.key}"
-            return f"{nodes} did not serve {operation}"
+                operation += f" of key {worst.key}"
+            return f"{nodes} remained unavailable for {operation}"
         case "refuses":
             return f"{nodes} rejected every {worst.kind}"
         case "exits":

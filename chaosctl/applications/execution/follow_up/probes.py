@@ -76,7 +76,7 @@ class Probes:
         did_restart_help = not await self._unserved_after(recovery.work_timeout_ns)
         await self.let_backlog_drain()
         failure = unserved[0]
-        what = f"{failure.node} did not serve {failure.kind}: {failure.error}."
+        what = f"{failure.node} remained unavailable for {failure.kind}: {failure.error}."
         is_proven = failure.is_required and not is_hasty
         return ProbeResult(Outage(what=what, did_restart_help=did_restart_help, is_proven=is_proven))
 

@@ -146,6 +146,7 @@ class Ask(Message):
 
     survey: int
 
+    caption = "poll the arbiters"
     is_periodic = True
 
 
@@ -156,6 +157,7 @@ class Told(Message):
     view: View
     is_suspected: bool
 
+    caption = "leader suspected: {is_suspected}"
     is_periodic = True
 
 
@@ -190,6 +192,7 @@ class Followed(Message):
     epoch: int
     version: int
 
+    caption = "view ack, epoch {epoch}"
     is_periodic = True
 
 
@@ -208,6 +211,7 @@ class Beat(Message):
     epoch: int
     session: int
 
+    caption = "heartbeat, epoch {epoch}"
     is_periodic = True
 
 
@@ -217,6 +221,7 @@ class InStep(Message):
     epoch: int
     session: int
 
+    caption = "in sync, epoch {epoch}"
     is_periodic = True
 
 
@@ -300,6 +305,8 @@ class Recall(Message):
 
     epoch: int
 
+    caption = "fetch results, epoch {epoch}"
+
 
 class Recalled(Message):
     """All tasks and results that this worker has."""
@@ -307,7 +314,7 @@ class Recalled(Message):
     epoch: int
     held: list[HeldTask]
 
-    caption = "recalled"
+    caption = "results"
 
 
 # Events.
@@ -399,6 +406,7 @@ class Obeyed(Event):
     epoch: int
     leader: str
 
+    caption = "follows {leader}, epoch {epoch}"
     cells = {"epoch": "{epoch}", "follows": "{leader}"}
 
 

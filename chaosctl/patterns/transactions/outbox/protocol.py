@@ -243,7 +243,7 @@ class StepRefused(Event, tag="refused"):
     gid: str
     cause: str
 
-    caption = "rejects, cause {cause}"
+    caption = "rejects, reason: {cause}"
     is_milestone = True
     cells = {"branch": "rejected"}
 

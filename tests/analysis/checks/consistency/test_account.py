@@ -14,7 +14,7 @@ STEP_MS = 100
 
 
 def parse_account(operations: str, *statements: list[list[int]], events: str = "") -> RecordingBuilder:
-    """Parse consecutive operations on an account that opens with 100, and add the final statements.
+    """Parse consecutive operations on an account that opens with 100, and add the final ledgers.
 
     1:+20>3/120  entry 1 deposits 20; the answer is position 3 and balance 120
     2:-5!abort   entry 2 withdraws 5, and is refused
@@ -69,11 +69,11 @@ def test_acknowledged_entries_are_in_every_statement(operations, statements, ver
 def test_loss_evidence_names_the_nodes():
     events = "@300 n2 discarded term=7 numbers=[2]"
     result = parse_account("1:+20>1/120 2:-5>2/115", [[1, 20]], events=events).check("acknowledged-kept")
-    assert result.why == "1 acknowledged account entry is missing from the final statement."
+    assert result.why == "1 acknowledged account entry is missing from the final ledger."
     assert [evidence.text.partition(" at ")[0] for evidence in result.evidence] == [
         "n1 acknowledged withdrawal 2",
         "n2 adopted the account of another node and discarded 1 entry of its own",
-        "n1 returned the final statement with 1 entry",
+        "n1 returned the final ledger with 1 entry",
     ]
 
 
