@@ -35,20 +35,50 @@ def correct_guesses(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnost
                 _correct_kind(faults, number, diagnostics)
                 _correct_fault_keys(fault, ("faults", number), catalogue, diagnostics)
     _correct_thresholds(data, catalogue, diagnostics)
-    _correct_matrix(data, diagnostics)
+    _correct_several_runs(data, diagnostics)
 
 
 def _write(keys: TomlTable) -> str:
     return f"Write {' and '.join(toml_assignments(keys))}"
 
 
-def _correct_matrix(data: TomlTable, diagnostics: Diagnostics) -> None:
-    """Report and remove a table of settings to compare, like the `matrix` of a CI job."""
-    for key in ("matrix", "variants", "vary", "compare", "sweep"):
-        if data.pop(key, None) is not None:
-            command = f"chaosctl compare {shell_argument(diagnostics.file)} --vary system.options.NAME=A,B"
-            hint = f"A file describes one variant. Remove this key, and run: {command}"
-            diagnostics.add_corrected((key,), f'unknown key "{key}". {hint}', at_key=True)
+# Several runs in one file.
+
+TABLES_OF_VARIANTS = ("matrix", "variants", "vary", "compare", "sweep")
+
+COUNTS_OF_RUNS = ("seeds", "runs", "repetitions", "iterations")
+
+
+def _correct_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
+    """Report and remove the keys that ask for more than one run, like the `matrix` of a CI job."""
+    file = shell_argument(diagnostics.file)
+    for key, value in list(data.items()):
+        if key in TABLES_OF_VARIANTS:
+            command = f"compare {file} {_compare_options(value)}"
+        elif key in COUNTS_OF_RUNS:
+            command = f"sweep {file} --seeds {value if type(value) is int else 20}"
+        else:
+            continue
+        hint = f"A file describes one run. Remove this key, and run: chaosctl {command}"
+        diagnostics.add_corrected((key,), f'unknown key "{key}". {hint}', at_key=True)
+        del data[key]
+
+
+def _compare_options(matrix: object) -> str:
+    """Return "--vary system.nodes=3,5" for `{ nodes = [3, 5] }`, or an example if the table has another form."""
+    options = []
+    for key, values in children(matrix):
+        if not isinstance(key, str) or not isinstance(values, list):
+            continue
+        path = key
+        if "." not in key:
+            path = f"system.{key}" if key in PatternSystem.model_fields else f"system.options.{key}"
+        texts = [value if isinstance(value, str) else toml_text(value) for value in values]
+        if path == "system.broken":  # `--broken` adds the correct pattern by itself.
+            options += ["--broken", ",".join(text for text in texts if text not in ("", "none"))]
+        else:
+            options += ["--vary", f"{path}={','.join(texts)}"]
+    return " ".join(map(shell_argument, options)) or "--vary system.nodes=3,5"
 
 
 # Patterns and roles.

@@ -12,6 +12,7 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.search_runs import simulate_to_verdict
 from chaosctl.support.errors import BadInput
+from tests.cli.commands import run_chaosctl
 from tests.conftest import SHORT_PAXOS, plan_of
 
 HEAD = 'name = "x"\nduration = "2s"\n[system]\n'
@@ -119,6 +120,26 @@ def test_another_mistake_does_not_change_which_metrics_are_offered(pattern, mist
     assert alone.what in [error.what for error in errors_of(text.replace(*mistake))]
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("key", "columns"),
+    [
+        ("matrix.nodes = [2, 4]", ["nodes=2", "nodes=4"]),
+        ("matrix.tries = [3, 7]", ["tries=3", "tries=7"]),
+        ('vary."system.broken" = ["none", "no-dedup"]', ["correct", "no-dedup"]),
+    ],
+)
+def test_a_matrix_gets_the_command_that_compares_its_variants(key, columns, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    text = "workload.rate = 10\n" + fault('kind = "duplicate"', "outbox")
+    (tmp_path / "x.toml").write_text(text)
+    with pytest.raises(BadInput) as raised:
+        load(f"{key}\n{text}", catalogue(), file="x.toml")
+    (error,) = raised.value.diagnostics
+    output = run_chaosctl(error.what.partition("run: chaosctl ")[2] + " --seeds 1")
+    assert all(column in output for column in columns), output
+
+
 def test_a_restart_after_a_crash_becomes_its_duration():
     (error,) = errors_of(fault('kind = "crash"; target = "n1"; [[faults]]; kind = "restart"; at = "1.75s"'))
     assert 'Write duration = "750ms" in faults[0], and remove this fault.' in error.what
@@ -135,7 +156,7 @@ def test_a_restart_after_a_crash_becomes_its_duration():
         (top('expect.thresholds = ["latency-p90 < 1s"]'), "latency-p95"),
         (top('expect.thresholds = ["split-brains == 0"]'), "election-safety"),
         (top('expect.thresholds = ["takeover-time < 1s"]'), "failover-time cannot be measured: there are no faults"),
-        (top("matrix.nodes = [3, 5]"), "--vary"),
+        (top("seeds = 10"), "--seeds 10"),
         (system('pattern = "outbox"; idempotent = true'), "always on"),
     ],
 )

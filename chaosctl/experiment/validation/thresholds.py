@@ -63,9 +63,10 @@ def _unknown_metric_text(scope: Scope, word: str) -> str:
     problem = unknown_name_text("metric", word, offered)
     if any(f"-{name}-" in f"-{word}-" for name in metrics):  # Such as "majority-availability".
         return f"{problem} {SELECTOR_HINT}"
-    if nearest_name(word, offered):
+    nearest = nearest_name(word, offered)
+    if nearest and not nearest.startswith(f"{word}-"):  # "duplicates" need not mean "duplicates-absorbed".
         return problem
-    if (meant := nearest_name(word, metrics)) and (reason := _metric_error(scope, meant)):
+    if not nearest and (meant := nearest_name(word, metrics)) and (reason := _metric_error(scope, meant)):
         problem += f" The similar metric {reason}"
     if scope.pattern and scope.pattern.checks:
         problem += f" An invariant needs no threshold. The default checks are {join_names(scope.pattern.checks)}."
