@@ -6,6 +6,7 @@ import pytest
 
 from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
 from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.timeline.facts import facts_of
 
 pytestmark = pytest.mark.thorough
 
@@ -63,6 +64,13 @@ def test_rolling_restart_names_the_node_whose_restart_caused_the_downtime(simula
     rolling = 'kind = "crash", target = "each", at = "0.5s", every = "0.6s", restart_after = "0.3s"'
     run = simulated(experiment('pattern = "raft", nodes = 3', n2_stands, rolling, duration="2.3s"))
     assert "after crash on n2 at 1.100 s" in summary_of(run).downtime.value
+
+
+def test_a_node_that_another_crash_keeps_down_is_not_drawn_as_restarted(simulated):
+    long = 'kind = "crash", target = "n1", at = "0.4s", duration = "1.2s"'
+    short = 'kind = "crash", target = ["n1", "n2"], at = "0.5s", duration = "0.2s"'
+    run = simulated(experiment('pattern = "raft", nodes = 3', long, short))
+    assert [fact.nodes for fact in facts_of(run) if "restart" in fact.text] == [("n2",), ("n1",)]
 
 
 def test_default_timeout_is_not_blamed_for_a_partition(simulated):

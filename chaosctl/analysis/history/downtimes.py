@@ -17,6 +17,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.spans import Span, subtract_spans
+from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -56,6 +57,26 @@ def nodes_down_at(recording: Recording, time_ns: int) -> set[str]:
         if any(downtime.died_ns <= time_ns < downtime.ready_ns for downtime in downtimes):
             nodes.add(node)
     return nodes
+
+
+@cached_per_recording
+def released_nodes(recording: Recording) -> dict[int, tuple[str, ...]]:
+    """Return the nodes that restart or resume at the end of each crash or pause, by its occurrence.
+
+    These are its targets, without those that another fault still keeps down or paused.
+    """
+    active: dict[int, FaultRow] = {}
+    released = {}
+    for row in recording.faults:
+        if row.phase == "applied" and row.fault.stops_node_as:
+            active[row.occurrence] = row
+        elif row.phase == "healed" and (start := active.pop(row.occurrence, None)):
+            held: set[str] = set()
+            for other in active.values():
+                if other.fault.stops_node_as in (start.fault.stops_node_as, "down"):
+                    held.update(other.targets)
+            released[row.occurrence] = tuple(node for node in start.targets if node not in held)
+    return released
 
 
 def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:

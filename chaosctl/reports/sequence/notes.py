@@ -12,7 +12,7 @@ whether it keeps its row if room is short.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.history.downtimes import own_exits
+from chaosctl.analysis.history.downtimes import own_exits, released_nodes
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import EventRow
@@ -40,6 +40,7 @@ class Notes:
         self._info = recording.info
         self._excerpt = excerpt
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
+        self._released_nodes = released_nodes(recording)
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
         self._by_chaosctl = " (by chaosctl: duration elapsed)" if recording.complete else " (by chaosctl)"
         self._event_counts = Counter(event.name for event in excerpt.logs.events)
@@ -120,7 +121,8 @@ class Notes:
             # A pause with `head_start` lets its nodes resume early, and isolates them until the fault ends.
             text = "has resumed; isolation ends" if fault.row.resume_ns < row.time else style.end_words
             text += by_whom
-            return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind="recovery", rank=rank)
+            nodes = self._released_nodes.get(row.occurrence, tuple(fault.row.targets))
+            return Note(time_ns=row.time, lifelines=nodes, text=text, kind="recovery", rank=rank) if nodes else None
 
         # Three kinds of fault get no note at their end: one whose arrows already show it, one that takes no time, and
         # a user's command without a target, of which we do not know what it disturbs.
