@@ -37,7 +37,10 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 
 class Elections:
-    """How often a node became leader."""
+    """How often a node became leader.
+
+    Like etcd's count of leader changes, it excludes elections that no node won. `failover-time` shows their cost.
+    """
 
     unit: ClassVar[str] = "elections"
     better: ClassVar[Direction] = "lower"
