@@ -47,10 +47,10 @@ SINGLE = (
         edits=(
             Edit(
                 "Server.forward",
-                old='return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), answer)',
+                old='return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), reply_type)',
                 new="""
                 try:
-                    return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), answer)
+                    return await self.rpc(self.nodes[0], request, self.timer("request_timeout"), reply_type)
                 except RpcError as error:
                     raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, error.text) from None
                 """,

@@ -19,7 +19,7 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import SIDES, Threshold
 from chaosctl.experiment.short_forms import BareNumber
-from chaosctl.experiment.suggestions import join_names, nearest_name, unknown_name_text
+from chaosctl.experiment.suggestions import join_names, nearest_name, synonym_of, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
@@ -66,7 +66,7 @@ def _unknown_metric_text(scope: Scope, word: str) -> str:
     nearest = nearest_name(word, offered)
     if nearest and not nearest.startswith(f"{word}-"):  # "duplicates" need not mean "duplicates-absorbed".
         return problem
-    if not nearest and (meant := nearest_name(word, metrics)) and (reason := _metric_error(scope, meant)):
+    if not nearest and (meant := synonym_of(word, metrics)) and (reason := _metric_error(scope, meant)):
         problem += f" The similar metric {reason}"
     if scope.pattern and scope.pattern.checks:
         problem += f" An invariant needs no threshold. The default checks are {join_names(scope.pattern.checks)}."
