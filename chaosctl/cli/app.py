@@ -44,7 +44,7 @@ COMMAND_GROUPS = {
         "report": CommandEntry("report:report", "A recorded run: show its timeline, metrics and evidence."),
         "check": CommandEntry("check:check", "A recorded run or Jepsen history: apply the consistency checks."),
         "shrink": CommandEntry("shrink:shrink", "A failed run: find the smallest experiment that still fails."),
-        "replay": CommandEntry("replay:replay", "A simulated run: repeat it, and compare the two recordings."),
+        "replay": CommandEntry("replay:replay", "A simulated run: repeat it, and compare the two traces."),
     },
 }
 """Every command that `--help` shows, in this order."""

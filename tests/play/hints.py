@@ -57,7 +57,7 @@ HINTS = {
     "tcc": Hint(
         [transfer("n1"), 300, PlayerCommand("crash", ["n3"]), transfer("n1"), 1000],
         "pass",
-        {"with a message table": "pass"},
+        {"with an outbox": "pass"},
     ),
     "message-transaction": Hint(
         [PlayerCommand("drop-next", [], "message end"), transfer("n2"), 1000],

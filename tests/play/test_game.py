@@ -391,7 +391,7 @@ def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
         engine.move(PlayerCommand("isolate", ["n3"]))
         engine.move(PlayerCommand("send", [], "transfer", {"from": "a0", "to": "a1", "amount": 30}))
         go_to(engine, 3000)
-        try_remedy(engine, "with a message table")
+        try_remedy(engine, "with an outbox")
         assert tables_in(engine.view().snapshots)["balances"] == {"n2": {"a0": "70"}, "n3": {"a1": "100"}}
         assert card_of(engine).lines == [("170 in the accounts + 30 in flight = 200.", False)]
 

@@ -255,15 +255,15 @@ COUNTS = {
     ),
     "hinted write never handed off to (.*)": lambda run, node: len(run.missing_at_end(node)),
     "key still divergent across replicas": lambda run: _with_several_values(read.result for read in run.final("read")),
-    "read older than the client's own write": lambda run: run.reads_behind("write", of_same_client=True),
-    "read older than the client's earlier read": lambda run: run.reads_behind("read", of_same_client=True),
+    "read in violation of read-your-writes": lambda run: run.reads_behind("write", of_same_client=True),
+    "read in violation of monotonic reads": lambda run: run.reads_behind("read", of_same_client=True),
     "response with an overwritten value": lambda run: run.reads_behind("read", of_same_client=False),
     "response impossible in any order of the operations": Recount.has_no_valid_order,
     # This is only an upper bound. tests/analysis/checks/isolation tests the anomalies themselves.
     "transaction involved in .*": Recount.transactions_on_shared_keys,
     "write of a stale leader accepted": Recount.stale_writes,
     "response with a stale leader": Recount.stale_leaders,
-    "response with a second leader of one term": Recount.second_leaders,
+    "response naming a second leader for one term": Recount.second_leaders,
     "leader elected in term (.*)": lambda run, term: len(
         {event.node for event in run.events("became_leader") if event.term == int(term)}
     ),

@@ -170,7 +170,7 @@ def test_metrics_table_has_phases_and_sides(store):
     report = terminal_report(run, 200, show_all=True)
     line = next(line for line in report.splitlines() if line.startswith("operations, failed, minority side"))
     assert line.split()[-2:] == ["40", "40"]
-    assert re.search("Zero throughout: .*availability in 1 s, minority side", report)
+    assert re.search("Zero throughout: .*availability, timeout 1 s, minority side", report)
 
 
 def test_missing_rows_are_ignored(store):

@@ -75,7 +75,7 @@ def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
 def test_no_row_of_metrics_is_all_zeros(store):
     table = metric_table(store(run_with_isolated_node(), PASS), show_all=True)
     assert all(re.search("[1-9]", "".join(row[1:])) for row in table.rows)
-    assert "availability in 1 s, minority side;" in table.notes[0]
+    assert "availability, timeout 1 s, minority side;" in table.notes[0]
 
 
 def test_chart_of_availability_shows_no_outage_before_its_fault(store):

@@ -571,7 +571,7 @@ SPLIT_BRAIN = Pattern(
     ),
     key_steps={
         BookOk: "acknowledges entry {place} to a client: balance {balance}",
-        Discarded: "discards its diverging entries",
+        Discarded: "discards its divergent entries",
     },
     cost_metrics={"failover-time": "until a new leader was elected"},
     options=SplitBrainOptions,

@@ -88,7 +88,7 @@ class PrepareLog(Message):
     ballot: Ballot
     first: int
 
-    caption = "prepare log, ballot {ballot}"
+    caption = "prepare all slots, ballot {ballot}"
 
 
 class PromiseLog(Message):
@@ -101,7 +101,7 @@ class PromiseLog(Message):
     accepted: list[tuple[int, Ballot, Command]]
     snapshot_slot: int = msgspec.field(name="cut", default=0)
 
-    caption = "promise log, ballot {ballot}, accepted slots: {accepted.count}"
+    caption = "promise, ballot {ballot}, accepted slots: {accepted.count}"
 
 
 class AcceptSlot(Message):

@@ -28,6 +28,8 @@ class Heartbeat(Message):
 class Suspects(Message):
     """A client asks which nodes this monitor suspects."""
 
+    caption = "get suspected nodes"
+
 
 class SuspectsOk(Message):
     """The suspected nodes."""

@@ -194,7 +194,7 @@ class Stored(Event):
     version: int
     value: Any
 
-    caption = "has key {key}: {value}"
+    caption = "stores key {key}: {value}"
 
 
 class HandedBack(Event):
@@ -622,7 +622,7 @@ EVENTUAL = Pattern(
     roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),
     checks=("convergence", "hints-delivered", "discarded-for-good"),
-    cost_metrics={"convergence-time": "of replication lag, as reads saw it"},
+    cost_metrics={"convergence-time": "of observed replication lag"},
     options=EventualOptions,
     settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
     broken=Variants("chaosctl.patterns.replication.eventual_broken:BROKEN"),

@@ -120,7 +120,7 @@ class WentAlone(Event):
 
     term: int
 
-    caption = "continues alone"
+    caption = "runs without a backup"
     is_milestone = True
 
 

@@ -184,7 +184,7 @@ class MessageStored(Event):
 
     message: str
 
-    caption = "saves the message"
+    caption = "persists the message"
     cells = {"message": "stored"}
 
 

@@ -744,7 +744,7 @@ MESSAGE_TRANSACTION = Pattern(
     target_words={"participant": "resource-manager"},
     cost_metrics={
         "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of audits saw a partial transfer",
+        "fractured-reads": "of reads saw a partial transfer",
     },
     vulnerable_step=VulnerableStep(
         event="partly_committed", metric="convergence-time", coordinator="broker", left_by=("send",)
@@ -786,6 +786,6 @@ MESSAGE_TRANSACTION = Pattern(
     ),
     remedies={
         "without the check-back": Remedy(["system.broken=no-check"]),
-        "with a message table": Remedy(["system.pattern=outbox"]),
+        "with an outbox": Remedy(["system.pattern=outbox"]),
     },
 )

@@ -439,7 +439,7 @@ SAGA = Pattern(
     target_words={"coordinator": "orchestrator", "participant": "resource-manager"},
     cost_metrics={
         "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of audits saw a partial transfer",
+        "fractured-reads": "of reads saw a partial transfer",
     },
     vulnerable_step=VulnerableStep(
         event="partly_committed", metric="convergence-time", coordinator="orchestrator", left_by=("send", "receive")

@@ -577,5 +577,5 @@ TCC = Pattern(
         lambda played: played.confirmed("transfer") and money_given_back(played),
         moves=("crash", "restart", "send"),
     ),
-    remedies={"with a message table": Remedy(["system.pattern=outbox"])},
+    remedies={"with an outbox": Remedy(["system.pattern=outbox"])},
 )

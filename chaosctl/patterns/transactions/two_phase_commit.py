@@ -808,6 +808,6 @@ TWO_PHASE_COMMIT = Pattern(
     ),
     remedies={
         "with TCC": Remedy(["system.pattern=tcc"], {"prepare": "try", "vote": "done", "commit": "confirm"}),
-        "with a message table": Remedy(["system.pattern=outbox"]),
+        "with an outbox": Remedy(["system.pattern=outbox"]),
     },
 )

@@ -72,7 +72,7 @@ def costly_default(run: StoredRun) -> str:
 
 def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
     """Return a table for the whole run, and one for the faults unless it has the same counts."""
-    whole = "the clients' time" if run.recording.info.load.is_closed_loop else "all operations"
+    whole = "the clients' time" if run.recording.info.load.is_closed_loop else "operations"
     tables: list[FailedRequestsTable] = []
     for phase, reasons in reasons_by_phase(run).items():
         rows = [(str(reason.operations), _share_text(reason.share), _reason_text(reason)) for reason in reasons]
@@ -84,7 +84,7 @@ def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
         title = (
             f"Errors and timeouts during faults: {amount} in that phase"
             if phase == FAULTS
-            else f"Errors and timeouts: {amount}"
+            else f"Errors and timeouts: {amount} before the grace period"
         )
         tables.append(FailedRequestsTable(title, rows))
     return tables

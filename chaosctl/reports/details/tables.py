@@ -1,7 +1,7 @@
 """The content of a report below its verdict: checks, thresholds, metrics by phase, and problems.
 
     metrics                      before   faults    after       all
-    availability in 0.5 s         100 %     71 %    100 %    87.8 %
+    availability, timeout 0.5 s   100 %     71 %    100 %    87.8 %
     operations, ok                   88       71      150       309
     operations, failed                0       29        0        29
 
@@ -212,7 +212,7 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
 
 
 def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
-    """Return "operations, failed", "availability in 0.5 s, minority side" or "downtime, fault crash"."""
+    """Return "operations, failed", "availability, timeout 0.5 s, minority side" or "downtime, fault crash"."""
     label = with_deadline(metric, {run.recording.info.timeout})
     words = [part.type, part.side, region_label(part.region)]
     if part.fault:

@@ -6,7 +6,7 @@
     nodes                            3          5
     verdict                       pass       pass
     during faults
-      availability in 0.5 s     57.5 %       72 %
+      availability              57.5 %       72 %
     whole run
       failover-time            0.141 s   0.0996 s
 
@@ -325,7 +325,7 @@ def table_rows(document: CompareDocument, symbols: Symbols, *, details: bool) ->
 
 
 def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) -> str:
-    """Return "availability in 0.5 s" or "availability, minority side"."""
+    """Return "availability, timeout 0.5 s" or "availability, minority side"."""
     metric = printable(metric_slice["metric"])
     if not metric_slice["slice"]:
         return with_deadline(metric, {column["deadline"] for column in columns})

@@ -3,7 +3,7 @@
 a message or an event    vote yes, term 2
 an operation             write key 1: 36
 its answer               ok: value 36
-a crash                  crash after sending vote; not on disk: term
+a crash                  crash after sending vote; not fsynced: term
 
 A *caption* is the template that a pattern gives for the words of a message or an event, such as "vote {granted}".
 """
@@ -161,7 +161,7 @@ def _newest_items(value: Any) -> str:
 
 
 def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
-    """Return where in its protocol a node was hit, and what it lost: " after sending vote; not on disk: term".
+    """Return where in its protocol a node was hit, and what it lost: " after sending vote; not fsynced: term".
 
     `events` has the events around the start of the fault.
     """
@@ -171,7 +171,7 @@ def circumstances_of(fault: FaultRow, events: Sequence[EventRow]) -> str:
     if not isinstance(fault.fault, Crash):
         return text
     if unsynced := _unsynced_at(fault, of_targets):
-        text += f"; not on disk: {', '.join(unsynced[:2])}"
+        text += f"; not fsynced: {', '.join(unsynced[:2])}"
     return text + fault.fault.loss_phrase()
 
 

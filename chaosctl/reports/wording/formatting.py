@@ -244,7 +244,7 @@ def format_number(value: float) -> str:
 
 
 def with_deadline(metric: str, timeouts_s: Collection[float]) -> str:
-    """Return a metric's label: "availability in 0.5 s" for availability, and the plain name for other metrics.
+    """Return a metric's label: "availability, timeout 0.5 s" for availability, and the plain name for other metrics.
 
     An answer counts as available only within the client's timeout, so the label names it. `timeouts_s` has the timeouts
     of all runs that share the label. If they differ, the label names none.
@@ -252,7 +252,7 @@ def with_deadline(metric: str, timeouts_s: Collection[float]) -> str:
     if metric != "availability" or len(timeouts_s) != 1:
         return metric
     (timeout_s,) = timeouts_s
-    return f"{metric} in {timeout_s:g} s"
+    return f"{metric}, timeout {timeout_s:g} s"
 
 
 def region_label(region: str | None) -> str:

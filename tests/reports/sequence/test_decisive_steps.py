@@ -62,5 +62,5 @@ workload = { rate = 30 }
 def test_an_event_is_explained_for_the_role_that_emits_it(simulated):
     texts = [line.text for line in summary_of(simulated(BROKER)).outline.lines]
     assert "n1 saves the message in its queue" in texts
-    assert "n1 writes a message into its message table" not in texts
+    assert "n1 inserts a message into its outbox" not in texts
     assert any(text.endswith("into its message table") for text in texts)

@@ -27,7 +27,7 @@ FIGURES = {
         "n1>n2,n3 prepare",
         "n2,n3>n1 vote yes",
         "n1>n2 commit$",
-        "n1 crash after sending commit; not on disk: commit/",
+        "n1 crash after sending commit; not fsynced: commit/",
         "n2 commits",
         r"n3>!n1 inquire \(\d times\)",
         "n1 restart",
@@ -58,7 +58,7 @@ FIGURES = {
     "paxos/promise-unsynced": [
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",
         "n2>n3 promise 1.n3",
-        "n2 crash after sending promise; not on disk: promised",
+        "n2 crash after sending promise; not fsynced: promised",
         r"n1>n2 accept 1.n1, value 1 \(arrives late\)",
         "n1 sees value 1 chosen",
         "n3 sees value 2 chosen",
@@ -179,7 +179,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
 def test_diagram_follows_one_of_many_transactions(simulated):
     lines = rows_as_text(simulated("two-phase-commit/manager-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
-    assert any('crash before its disk write "decision"; not on disk: commit/' in line for line in lines)
+    assert any('crash before its disk write "decision"; not fsynced: commit/' in line for line in lines)
     assert lines[-1].endswith(" aborts")
 
 

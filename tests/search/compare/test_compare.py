@@ -231,8 +231,8 @@ def test_markdown_is_one_escaped_table():
     document["columns"][1]["label"] = label("a|b*")
     text = render_markdown(document)
     assert r"|  | column-0 | a\|b\* |" in text
-    assert "| whole run, availability in 1 s | 50 % | 100 % |" in text
-    assert "| whole run, availability in 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
+    assert "| whole run, availability, timeout 1 s | 50 % | 100 % |" in text
+    assert "| whole run, availability, timeout 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
 
 
 def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):

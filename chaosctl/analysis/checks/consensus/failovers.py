@@ -84,7 +84,7 @@ class ManualMeansManual:
 class OneLeaderServes:
     """Once a leader has completed a task, no later task runs for a leader of a lower epoch."""
 
-    anomaly = Anomaly("concurrent leaders", is_main=False)
+    anomaly = Anomaly("two active leaders", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Reported("finished"), Succeeded("task"))
 

@@ -46,7 +46,7 @@ class OneEffectiveLeader:
     If clients only query who the leader is, the term in the responses never decreases, and each term has one leader.
     """
 
-    anomaly = Anomaly("concurrent leaders", is_main=False)
+    anomaly = Anomaly("two active leaders", is_main=False)
     timing = Timing.GLOBAL_ORDER
     needs = (Succeeded("who-leads", "work"),)
 
@@ -62,7 +62,7 @@ class LeasesDisjoint:
     The event of a new holder contains the maximum duration of the lease (`at_most`, in seconds of real time).
     """
 
-    anomaly = Anomaly("concurrent leaders", is_main=False)
+    anomaly = Anomaly("two active leaders", is_main=False)
     timing = Timing.TRUE_TIMES
     needs = (Reported("became_leader"),)
 
@@ -172,7 +172,7 @@ def _judge_answers(recording: Recording) -> CheckResult:
                 newest = answer
     if finding:
         return finding.with_damage(
-            Damage.of_cases(rival_ns, "response", "with a second leader of one term"),
+            Damage.of_cases(rival_ns, "response", "naming a second leader for one term"),
             Damage.of_cases(stale_ns, "response", "with a stale leader"),
         )
     return passed("No client was directed to a stale leader.", terms=len(by_term))

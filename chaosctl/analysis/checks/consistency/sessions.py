@@ -129,7 +129,7 @@ class ReadYourWrites(SessionGuarantee):
 
     anomaly = Anomaly("read-your-writes violation", is_main=False)
     guarantee_text = "every process read its own writes"
-    damage_text = "older than the client's own write"
+    damage_text = "in violation of read-your-writes"
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         for session in sessions:
@@ -149,7 +149,7 @@ class MonotonicReads(SessionGuarantee):
 
     anomaly = Anomaly("non-monotonic read", is_main=False)
     guarantee_text = "no process read anything older than before"
-    damage_text = "older than the client's earlier read"
+    damage_text = "in violation of monotonic reads"
 
     def judge_reads(self, sessions: list[Session]) -> Iterator[_StaleAccess | None]:
         for session in sessions:

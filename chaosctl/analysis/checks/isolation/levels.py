@@ -20,7 +20,7 @@ MEANINGS = {
     "G1a": "aborted read: a transaction read a value from an aborted transaction",
     "G1b": "intermediate read: a transaction read a value that its writer then overwrote",
     "G1c": "circular information flow: each transaction read or overwrote a value of the next one",
-    "lost-update": "several transactions read the same version, and each replaced it",
+    "lost-update": "several transactions read the same version, and each overwrote it",
     "G-single": "read skew: a transaction saw one write of another transaction and missed another write",
     "G-nonadjacent": "a cycle of transactions that missed writes, which no snapshots explain",
     "G2-item": "write skew: each transaction missed a write of the next one",

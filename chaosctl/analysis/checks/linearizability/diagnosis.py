@@ -246,7 +246,7 @@ def _why_invalid(key: Hashable, call: Call, operation: ObjectOperation, overwrit
         return f"{answer}, but {newer} was already written."
     # "It" is the value of a read. A cas has two values, so the sentence names the one that it means.
     stale = value_text(operation.observed) if operation.f == "cas" else "it"
-    return f"{answer}, but {newer} had already replaced {stale}."
+    return f"{answer}, but {newer} had already overwritten {stale}."
 
 
 def _call_evidence(key: Hashable, call: Call, end_row: int) -> Evidence:

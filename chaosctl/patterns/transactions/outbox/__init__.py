@@ -124,7 +124,7 @@ OUTBOX = Pattern(
     walkthrough=WALKTHROUGH,
     key_steps={
         MessageStored: {
-            "resource-manager": "writes a message into its message table",
+            "resource-manager": "inserts a message into its outbox",
             "broker": "saves the message in its queue",
         },
         BranchCommitted: "commits its local transaction",
@@ -139,7 +139,7 @@ OUTBOX = Pattern(
     target_words={"participant": "resource-manager"},
     cost_metrics={
         "convergence-time": "with a transfer partially committed",
-        "fractured-reads": "of audits saw a partial transfer",
+        "fractured-reads": "of reads saw a partial transfer",
     },
     vulnerable_step=VulnerableStep(
         event="message_stored", metric="convergence-time", coordinator="broker", left_by=("send",)

@@ -145,6 +145,8 @@ class Forward(Message):
 class Taken(Message):
     """The request that you forwarded is accepted, and on disk."""
 
+    caption = "forward ok"
+
 
 class Deliver(Message):
     """A message from the outbox. It is repeated until it is confirmed."""

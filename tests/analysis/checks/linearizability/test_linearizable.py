@@ -116,7 +116,7 @@ def test_history_order_breaks_ties_in_time():
 
 def test_a_stale_read_is_explained():
     result = _parse_history("0-10 write 1; 20-30 write 2; 40-50 read 1").check("linearizable")
-    assert result.why == "c2 read 1 through n1, but 2 had already replaced it."
+    assert result.why == "c2 read 1 through n1, but 2 had already overwritten it."
     assert [item.text for item in result.evidence] == [
         "c0 wrote 1 through n1 at 0.010 s",
         "c1 wrote 2 through n1 at 0.030 s",
@@ -130,13 +130,13 @@ def test_a_stale_read_is_explained():
     [
         (
             "0-10 write 1; 20- write 2; 30-40 read 2; 50-60 read 1",
-            "c3 read 1 through n1, but 2 had already replaced it.",
+            "c3 read 1 through n1, but 2 had already overwritten it.",
             ["2"],
             ["c1 wrote 2 through n1 at 0.020 s, no response"],
         ),
         (
             "0-10 write 1; 20-30 write 2; 40-90 cas [2,3]; 50-60 read 1",
-            "c3 read 1 through n1, but 2 had already replaced it.",
+            "c3 read 1 through n1, but 2 had already overwritten it.",
             ["2", "3"],
             ["c1 wrote 2 through n1 at 0.030 s", "c2 replaced 2 with 3 through n1 at 0.040 s, completed later"],
         ),
