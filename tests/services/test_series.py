@@ -161,7 +161,7 @@ def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has
     result, runs = run_for("")
     [plan] = runs.plans
     assert {"crash", "pause"} <= {fault.kind for fault in plan.experiment.faults}
-    assert "Not tried: random steps" in result.stdout
+    assert "Not tried: random fault schedules" in result.stdout
     assert "Not tried: crash points (to trace the system calls of a program" in result.stdout
 
 

@@ -339,7 +339,7 @@ def test_work_that_a_restart_does_not_bring_is_only_suspected(run):
     ("behaviour", "symptom"),
     [
         ("crash-loop", "kept exiting with an error"),
-        ("stale-lock", "refused every audit"),
+        ("stale-lock", "rejected every audit"),
         ("recycles", None),
         ("sells-out", None),
     ],

@@ -122,7 +122,7 @@ def test_a_request_that_fails_without_a_fault_comes_with_the_log_from_that_momen
 def test_a_program_that_answers_ready_with_errors_is_not_called_slow(run, tmp_path):
     failing = "    def do_GET(self): print('no such table: users', file=sys.stderr); self.send_error(500)\n"
     (tmp_path / "server.py").write_text(SERVER.replace("    def do_POST", f"{failing}    def do_POST"))
-    with pytest.raises(RunError, match=r"(?s)with a server error.*no such table: users.*before_start"):
+    with pytest.raises(RunError, match=r"(?s)returns a server error.*no such table: users.*before_start"):
         run('system.services.api.start_timeout="10s"')
 
 
