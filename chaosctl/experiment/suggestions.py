@@ -57,6 +57,8 @@ SYNONYMS = {
     # Metrics.
     "downtime": "outage outage-time unavailability rto",
     "failover-time": "failover takeover takeover-time election-time",
+    "elections": "leader-changes",
+    "redeliveries": "duplicates-delivered duplicate-deliveries",
     "availability": "uptime success-rate",
     "lost-writes": "data-loss rpo",
     "tasks-repeated": "duplicates duplicate-tasks",
@@ -72,6 +74,7 @@ SYNONYMS = {
         ("no-dedup", "no-idempotence"),
         "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication",
     ),
+    "send-before-commit": "dual-write",
     "no-fence": "fencing fencing-token fencing-tokens",
     "lock": "distributed-lock mutex",
     "power-cut": "power-failure power-loss fsync durability",

@@ -140,6 +140,12 @@ def test_a_matrix_gets_the_command_that_compares_its_variants(key, columns, tmp_
     assert all(column in output for column in columns), output
 
 
+def test_a_metric_that_a_pattern_lacks_points_to_no_workload_that_it_lacks_too():
+    (error,) = errors_of('expect.thresholds = ["stale-reads == 0"]\n' + system('pattern = "lease"'))
+    assert "key-value" not in error.what
+    assert "fenced-writes" in error.what
+
+
 def test_a_restart_after_a_crash_becomes_its_duration():
     (error,) = errors_of(fault('kind = "crash"; target = "n1"; [[faults]]; kind = "restart"; at = "1.75s"'))
     assert 'Write duration = "750ms" in faults[0], and remove this fault.' in error.what

@@ -55,7 +55,8 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
     if threshold.region is not None and "region" in metrics[threshold.metric]:
         scope.check_region(threshold.region, (*path, "region"))
     for key, reason in _selection_errors(scope, threshold).items():
-        diagnostics.add((*path, key), reason)
+        valid = f" Valid: {', '.join(_offered_metrics(scope))}." if key == "metric" and scope.pattern else ""
+        diagnostics.add((*path, key), reason + valid)
 
 
 def _unknown_metric_text(scope: Scope, word: str) -> str:
