@@ -78,7 +78,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "metrics": {} if state.options.is_exploration else _metric_quantiles(state.results),
         "is_closed_loop": state.experiment.is_closed_loop,
         "client_kind": state.experiment.client_kind,
-        "highlight": [*(one.metric for one in state.experiment.expect.thresholds), *state.experiment.shown_metrics],
+        "highlight": state.experiment.shown_metrics,
         "wall_s": state.wall_s,
         "seeds_per_s": seeds_per_s,
         "simulated_s_per_s": simulated_s_per_s,

@@ -24,6 +24,7 @@ from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.cli.commands import run_chaosctl
 from tests.conftest import SHORT_PAXOS, plan_of
 from tests.search.compare.comparisons import comparison_of, label, make_result, short_experiment
 
@@ -419,3 +420,11 @@ def test_the_runtime_is_chosen_after_the_overrides(arguments, option):
     only_processes = [option, 'expect.runtimes=["processes"]', "--set", 'expect.why="it needs real time"']
     result = run_compare(*arguments, *only_processes, "--dask", "nowhere:1")  # Refused before anything runs.
     assert "this comparison runs on real processes" in str(result.exception)
+
+
+@pytest.mark.thorough
+def test_the_metric_of_a_threshold_has_a_row(tmp_path):
+    file = tmp_path / "x.toml"
+    file.write_text('duration = "1s"\nsystem.pattern = "raft"\nexpect.thresholds = ["dual-leader-time < 1s"]')
+    output = run_chaosctl(f"compare '{file}' --vary workload.rate=10,20 --seeds 1 --results '{tmp_path}'")
+    assert "  dual-leader-time" in output
