@@ -15,7 +15,7 @@ from tests.cli.commands import chaosctl, write
 
 BLAME = re.compile(
     r"Change its|Let it last|Set \w+ =|Raise |should have failed|workload ended|but the threshold|is over\b"
-    r"|duration elapsed"
+    r"|end of experiment"
 )
 
 LATE_CRASH = """

@@ -231,7 +231,7 @@ def test_link_fault_is_described_by_its_settings(store, kind, keys, expected):
 )
 def test_repair_is_shown_as_ours(store, kind, text):
     builder = RunBuilder().fault(1000, 8000, kind, targets=["n1"], is_cut_short=True)
-    assert lines_of(store(builder, PASS))[1] == f"8000 chaosctl {text} (duration elapsed)"
+    assert lines_of(store(builder, PASS))[1] == f"8000 chaosctl {text} (end of experiment)"
 
 
 def test_fault_without_effect_is_marked(store):

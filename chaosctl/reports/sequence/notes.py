@@ -42,7 +42,7 @@ class Notes:
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._released_nodes = released_nodes(recording)
         self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
-        self._by_chaosctl = " (by chaosctl: duration elapsed)" if recording.complete else " (by chaosctl)"
+        self._by_chaosctl = " (by chaosctl: end of experiment)" if recording.complete else " (by chaosctl)"
         self._event_counts = Counter(event.name for event in excerpt.logs.events)
 
     def of_fault(self, row: FaultRow) -> Iterator[Note]:

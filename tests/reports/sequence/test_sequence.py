@@ -252,7 +252,7 @@ faults = [{{ kind = "crash", target = "n1", restart_after = "500ms", {when} }}]
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("end", "words"), [("", "n1 restart (by chaosctl: duration elapsed)"), ('restart_after = "500ms", ', "n1 restart")]
+    ("end", "words"), [("", "n1 restart (by chaosctl: end of experiment)"), ('restart_after = "500ms", ', "n1 restart")]
 )
 def test_restart_is_ours_unless_the_file_has_it(simulated, end, words):
     text = CRASH.format(pattern="primary-backup", when='at = "1s"').replace('restart_after = "500ms", ', end)
