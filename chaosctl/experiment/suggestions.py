@@ -72,7 +72,8 @@ SYNONYMS = {
     "single-effect": "exactly-once idempotency",
     **dict.fromkeys(
         ("no-dedup", "no-idempotence"),
-        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication",
+        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication "
+        "no-dedup no-idempotence",
     ),
     "send-before-commit": "dual-write",
     "no-fence": "fencing fencing-token fencing-tokens",
@@ -83,7 +84,7 @@ SYNONYMS = {
     "switch": "failover",
     "broken": "variant bug",
     "start_cost": "boot-time startup-time start-time warm-up",
-    "checkpoint": "checkpoint-interval snapshot-interval backup-interval",
+    "checkpoint": "checkpoint-interval snapshot-interval",
     "lag": "replication-lag",
     "kind": "type fault action",
     "target": "node nodes",

@@ -36,7 +36,7 @@ def follow(text):
             lines[error.line - 1] = ""
             top.append(f"expect.thresholds = {added[1]}")
         else:
-            wrong, right = re.search(r'unknown \w+ "(.*?)"\. Did you mean "(.*)"\?', error.what).groups()
+            wrong, right = re.search(r'unknown [\w ]+ "(.*?)"\. Did you mean "(.*)"\?', error.what).groups()
             lines[error.line - 1] = lines[error.line - 1].replace(wrong, right)
     return "\n".join([*top, *lines])
 
@@ -84,6 +84,7 @@ MEANINGS = [
     ),
     (system('pattern = "outbox"; idempotent = false'), system('pattern = "outbox"; broken = "no-dedup"')),
     (system('pattern = "tcc"; idempotent = false'), system('pattern = "tcc"; broken = "no-idempotence"')),
+    (system('pattern = "tcc"; broken = "no-dedup"'), system('pattern = "tcc"; broken = "no-idempotence"')),
     (system('pattern = "saga"; suspension = false'), system('pattern = "saga"; broken = "no-suspension"')),
     (system('pattern = "outbox"; variant = "no-dedup"'), system('pattern = "outbox"; broken = "no-dedup"')),
     (
@@ -162,6 +163,7 @@ def test_a_restart_after_a_crash_becomes_its_duration():
         (top('expect.thresholds = ["latency-p90 < 1s"]'), "latency-p95"),
         (top('expect.thresholds = ["split-brains == 0"]'), "election-safety"),
         (top('expect.thresholds = ["takeover-time < 1s"]'), "failover-time cannot be measured: there are no faults"),
+        (fault('kind = "crash"; when.event = "published"', "outbox"), 'message = "published"'),
         (top("seeds = 10"), "--seeds 10"),
         (system('pattern = "outbox"; idempotent = true'), "always on"),
     ],
