@@ -54,18 +54,18 @@ def _correct_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
     file = shell_argument(diagnostics.file)
     for key, value in list(data.items()):
         if key in TABLES_OF_VARIANTS:
-            command = f"compare {file} {_compare_options(value)}"
+            command = _compare_command(file, value)
         elif key in COUNTS_OF_RUNS:
-            command = f"sweep {file} --seeds {value if type(value) is int else 20}"
+            command = f"chaosctl sweep {file} --seeds {value if type(value) is int else 20}"
         else:
             continue
-        hint = f"A file describes one run. Remove this key, and run: chaosctl {command}"
+        hint = f"A file describes one run. Remove this key, and run: {command}"
         diagnostics.add_corrected((key,), f'unknown key "{key}". {hint}', at_key=True)
         del data[key]
 
 
-def _compare_options(matrix: object) -> str:
-    """Return "--vary system.nodes=3,5" for `{ nodes = [3, 5] }`, or an example if the table has another form."""
+def _compare_command(file: str, matrix: object) -> str:
+    """Return the command for a table such as `{ nodes = [3, 5] }`, or an example if the table has another form."""
     options = []
     for key, values in children(matrix):
         if not isinstance(key, str) or not isinstance(values, list):
@@ -78,7 +78,8 @@ def _compare_options(matrix: object) -> str:
             options += ["--broken", ",".join(text for text in texts if text not in ("", "none"))]
         else:
             options += ["--vary", f"{path}={','.join(texts)}"]
-    return " ".join(map(shell_argument, options)) or "--vary system.nodes=3,5"
+    options = options or ["--vary", "system.nodes=3,5"]
+    return f"chaosctl compare {file} {' '.join(map(shell_argument, options))}"
 
 
 # Patterns and roles.

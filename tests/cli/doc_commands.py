@@ -34,7 +34,7 @@ NOT_RUN = {
     "pip install '.[cluster]'": INSTALLS,
     "pip install git+https://github.com/OWNER/chaosctl": INSTALLS,
     "pip install mfusepy": INSTALLS,
-    "pytest --chaos experiments/": "takes long; test_pytest_plugin.py runs the plugin on small files",
+    "pytest --chaos chaos/": "takes long; test_pytest_plugin.py runs the plugin on small files",
 }
 """Commands that no test runs from the page, each with the reason."""
 

@@ -164,6 +164,10 @@ def test_a_restart_after_a_crash_becomes_its_duration():
         (top('expect.thresholds = ["split-brains == 0"]'), "election-safety"),
         (top('expect.thresholds = ["takeover-time < 1s"]'), "failover-time cannot be measured: there are no faults"),
         (fault('kind = "crash"; when.event = "published"', "outbox"), 'message = "published"'),
+        (
+            'expect.thresholds = ["siblings < 2"]\nworkload.kind = "set"\n' + system('pattern = "eventual"'),
+            "with key-value",
+        ),
         (top("seeds = 10"), "--seeds 10"),
         (system('pattern = "outbox"; idempotent = true'), "always on"),
     ],

@@ -230,8 +230,8 @@ def test_the_report_command_prints_the_newest_run(store, capsys):
 
 def test_a_run_without_faults_has_one_column_of_metrics(store):
     run = store(RunBuilder().call(0, 5), {"verdict": "pass"})
-    lines = [line for line in terminal_report(run).splitlines() if line.startswith("availability in")]
-    assert [row.split() for row in lines] == [["availability", "in", "1", "s", "100", "%"]]
+    lines = [line for line in terminal_report(run).splitlines() if line.startswith("availability, timeout")]
+    assert [row.split() for row in lines] == [["availability,", "timeout", "1", "s", "100", "%"]]
 
 
 def test_evidence_does_not_repeat_the_time(store):

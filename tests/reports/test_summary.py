@@ -146,7 +146,7 @@ def test_tested_line_names_variant_and_options(store):
     run = store(builder.call(at_ms=0, took_ms=5), PASS)
     run.experiment.system.broken = "counts-visible"
     assert summary_of(run).tested == (
-        "split-brain (broken variant counts-visible, rule none), 3 nodes, simulation, seed 7"
+        "split-brain (broken variant counts-visible, rule=none), 3 nodes, simulation, seed 7"
     )
 
 

@@ -54,7 +54,7 @@ MAX_FAULTS = 3
 MAX_NAMED_FAULTS = 12
 """More different faults than this are only counted by their kind."""
 
-NO_PROVEN_CAUSE = "occurred earlier; cause not proven"
+NO_PROVEN_CAUSE = "preceded the failure; cause not proven"
 
 
 # Anomalies.

@@ -25,7 +25,7 @@ def load_with_threshold(metric, text):
         ("leader-convergence-time", RAFT + CRASH + PARTITION, RAFT + CRASH, "there is no partition"),
         ("elections", RAFT, SINGLE, "reports no leader"),
         ("messages-per-election", 'system.pattern = "raft-election"', SINGLE, "declares no election messages"),
-        ("siblings", RAFT, 'system.pattern = "raft-election"', "does not show it. It works with key-value"),
+        ("siblings", RAFT, 'system.pattern = "raft-election"', "this system does not report it"),
         ("detect-time", 'system.pattern = "failure-detector"\n' + CRASH, SINGLE + CRASH, "does not report it"),
     ],
 )

@@ -51,7 +51,7 @@ def test_newest_verdicts_come_with_the_unexpected_first_and_each_has_its_page():
     z, a = index()
     assert words(z).startswith("✗ FAIL z (expected pass)")
     assert words(a).startswith("✓ PASS a (as expected)")
-    assert re.search(r"no two values chosen \d+ checks passed .* 100 %, within", words(z))
+    assert re.search(r"no two values chosen \d+ checks passed .* 100 %, timeout", words(z))
     assert re.findall(r'class="sample( worse)?"', z) == ["", " worse"] * 2
     assert "<title>fail: z" in linked_page(z), "the last command did not run it"
     assert "<title>pass: a" in linked_page(a)

@@ -22,9 +22,9 @@ BUGS = {
     "ring/no-fence": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n2>n1 gossip"],
     "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
-    "leader-workers/no-epoch": ["n3 obeyed, epoch 2", r"n1>n3 assign, epoch 1 \(arrives late", "n3 runs"],
+    "leader-workers/no-epoch": ["n3 follows n2, epoch 2", r"n1>n3 assign, epoch 1 \(arrives late", "n3 runs"],
     "message-transaction/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 end, commit", "n3 commits"],
-    "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise log.*slots: 3", r"n1>\S+ accept slot 2"],
+    "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise, ballot.*slots: 3", r"n1>\S+ accept slot 2"],
     "outbox/mark-first": ["n1 message done", "n1 crash"],
     "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives late", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],
@@ -63,4 +63,4 @@ def test_an_event_is_explained_for_the_role_that_emits_it(simulated):
     texts = [line.text for line in summary_of(simulated(BROKER)).outline.lines]
     assert "n1 saves the message in its queue" in texts
     assert "n1 inserts a message into its outbox" not in texts
-    assert any(text.endswith("into its message table") for text in texts)
+    assert any(text.endswith("into its outbox") for text in texts)

@@ -22,8 +22,8 @@ from tests.reports.sequence.rows import assert_has_rows, rows_as_text
 FIGURES = {
     "two-phase-commit/log-after-send": [
         "client>n1 transfer",
-        "n1>n2 work",
-        "n1>n3 work",
+        "n1>n2 update",
+        "n1>n3 update",
         "n1>n2,n3 prepare",
         "n2,n3>n1 vote yes",
         "n1>n2 commit$",
@@ -98,11 +98,11 @@ FIGURES = {
     ],
     "eventual/partition": [
         "A partition",
-        "n3,n4,n5 has key 0",
-        "n1,n2 has key 0",
+        "n3,n4,n5 stores key 0",
+        "n1,n2 stores key 0",
         "The partition heals",
         "n.>n1 hand off key/0",
-        "n1 has key 0",
+        "n1 stores key 0",
     ],
     "txn-store/lost-update": [
         "client>n2 read key 0, append 1 to key 0",

@@ -42,7 +42,7 @@ def assert_unknown(result, words):
 
 def test_nothing_compared_is_unknown():
     write_toy("async def start(self): pass")
-    assert_unknown(verify("timers = 1"), "compared anything")
+    assert_unknown(verify("timers = 1"), "was exercised")
 
 
 @pytest.mark.parametrize(("limit", "advice"), [({"seconds": 0}, "--time"), ({"max_bytes": 1}, "--memory")])

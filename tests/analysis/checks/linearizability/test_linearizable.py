@@ -148,7 +148,7 @@ def test_a_stale_read_is_explained():
         ),
         (
             "0-10 write 1; 20-30 write 2; 40-50 cas [1,3]",
-            "c2 replaced 1 with 3 through n1, but 2 had already replaced 1.",
+            "c2 replaced 1 with 3 through n1, but 2 had already overwritten 1.",
             [],
             ["c1 wrote 2 through n1 at 0.030 s"],
         ),
