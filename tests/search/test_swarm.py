@@ -4,6 +4,7 @@
 """
 
 from itertools import chain, pairwise
+from random import Random
 
 import pytest
 
@@ -14,6 +15,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.search import swarm
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
 from chaosctl.search.swarm import draw_experiment, offers_of
+from chaosctl.search.swarm.given_faults import vary_faults
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
 from tests.conftest import EXPERIMENTS, IS_FULL
@@ -88,11 +90,14 @@ def test_drawn_experiment_round_trips():
 
 
 @pytest.mark.thorough
-def test_every_variation_of_a_rolling_restart_can_be_loaded():
-    given = load_file(EXPERIMENTS["raft/rolling-restart"], catalogue())
-    for seed in range(30):
-        drawn = draw_experiment(given, seed)
-        assert load(dump(drawn), catalogue()) == drawn, seed
+@pytest.mark.parametrize("start", ['at = "1s"', 'after = "pause"'])
+def test_every_variation_of_a_rolling_restart_can_be_loaded(start):
+    pause = '{ kind = "pause", target = "n1", at = "500ms", duration = "500ms" }'
+    rolling = f'{{ kind = "crash", target = "each", {start}, every = "1s", duration = "200ms" }}'
+    given = load(f'duration = "4s"\nsystem.pattern = "raft"\nfaults = [{pause}, {rolling}]', catalogue())
+    for seed in range(60):
+        drawn = given.model_copy(update={"faults": list(vary_faults(given, Random(seed)))})
+        assert load(dump(drawn), catalogue()).faults == drawn.faults, seed
 
 
 @pytest.mark.thorough

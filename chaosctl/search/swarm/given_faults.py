@@ -61,7 +61,7 @@ def vary_faults(experiment: Experiment, random: Random, *, moves_crashes: bool =
         # never start, so it gets a start time of its own.
         has_own_start = fault.after is None and fault.at is not None
         has_lost_predecessor = fault.after is not None and fault.after not in chosen_names
-        if has_lost_predecessor:
+        if has_lost_predecessor or (fault.after and fault.target == EACH):  # A predecessor may now end too late.
             changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
         if fault.target == EACH:  # It keeps the file's timetable, which reaches the last node before the run ends.
             changes.pop("every", None)
