@@ -8,12 +8,12 @@ file in the same way, so that the user sees all further errors in the same round
 """
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from math import ceil
 from typing import Any
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.model import MAX_NODES
+from chaosctl.experiment.model import MAX_NODES, Experiment, WorkloadTable
 from chaosctl.experiment.pattern_model import PatternSystem
 from chaosctl.experiment.suggestions import nearest_name, synonym_of, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -44,9 +44,9 @@ def _write(keys: TomlTable) -> str:
 
 # Several runs in one file.
 
-TABLES_OF_VARIANTS = ("matrix", "variants", "vary", "compare", "sweep")
+TABLES_OF_VARIANTS = ("matrix", "variants", "vary", "compare")
 
-COUNTS_OF_RUNS = ("seeds", "runs", "repetitions", "iterations")
+COUNTS_OF_RUNS = ("seeds", "runs", "repetitions", "iterations", "sweep")
 
 
 def _correct_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
@@ -67,12 +67,7 @@ def _correct_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
 def _compare_command(file: str, matrix: object) -> str:
     """Return the command for a table such as `{ nodes = [3, 5] }`, or an example if the table has another form."""
     options = []
-    for key, values in children(matrix):
-        if not isinstance(key, str) or not isinstance(values, list):
-            continue
-        path = key
-        if "." not in key:
-            path = f"system.{key}" if key in PatternSystem.model_fields else f"system.options.{key}"
+    for path, values in _varied_keys(matrix):
         texts = [value if isinstance(value, str) else toml_text(value) for value in values]
         if path == "system.broken":  # `--broken` adds the correct pattern by itself.
             options += ["--broken", ",".join(text for text in texts if text not in ("", "none"))]
@@ -80,6 +75,22 @@ def _compare_command(file: str, matrix: object) -> str:
             options += ["--vary", f"{path}={','.join(texts)}"]
     options = options or ["--vary", "system.nodes=3,5"]
     return f"chaosctl compare {file} {' '.join(map(shell_argument, options))}"
+
+
+def _varied_keys(matrix: object, prefix: str = "") -> Iterator[tuple[str, list[Any]]]:
+    """Yield the full path of each list in a table. A bare name that no table has is taken for a pattern's option."""
+    for key, values in children(matrix):
+        name = f"{prefix}{key}"
+        if not isinstance(values, list):
+            yield from _varied_keys(values, f"{name}.")
+        elif "." in name or name in Experiment.model_fields:
+            yield name, values
+        elif name in PatternSystem.model_fields:
+            yield f"system.{name}", values
+        elif name in WorkloadTable.model_fields:
+            yield f"workload.{name}", values
+        else:
+            yield f"system.options.{name}", values
 
 
 # Patterns and roles.

@@ -72,10 +72,8 @@ SYNONYMS = {
     "single-effect": "exactly-once idempotency",
     **dict.fromkeys(
         ("no-dedup", "no-idempotence"),
-        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication "
-        "no-dedup no-idempotence",
+        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication",
     ),
-    "send-before-commit": "dual-write",
     "no-fence": "fencing fencing-token fencing-tokens",
     "lock": "distributed-lock mutex",
     "power-cut": "power-failure power-loss fsync durability",

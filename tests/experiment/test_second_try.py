@@ -84,7 +84,6 @@ MEANINGS = [
     ),
     (system('pattern = "outbox"; idempotent = false'), system('pattern = "outbox"; broken = "no-dedup"')),
     (system('pattern = "tcc"; idempotent = false'), system('pattern = "tcc"; broken = "no-idempotence"')),
-    (system('pattern = "tcc"; broken = "no-dedup"'), system('pattern = "tcc"; broken = "no-idempotence"')),
     (system('pattern = "saga"; suspension = false'), system('pattern = "saga"; broken = "no-suspension"')),
     (system('pattern = "outbox"; variant = "no-dedup"'), system('pattern = "outbox"; broken = "no-dedup"')),
     (
@@ -114,7 +113,7 @@ def test_one_round_of_hints_gives_the_experiment_that_was_meant(guess, meaning):
 
 
 @pytest.mark.parametrize("pattern", ["raft", "outbox", "tcc", "leader-workers"])
-@pytest.mark.parametrize("mistake", [('"n1"', '"n9"'), ("[system]", "[system]\noptions.zzz = 1")])
+@pytest.mark.parametrize("mistake", [('"n1"', '"n9"'), ("[system]", "[system]\nbroken = 'zzz'")])
 def test_another_mistake_does_not_change_which_metrics_are_offered(pattern, mistake):
     text = 'expect.thresholds = ["zzz == 0"]\n' + fault('kind = "partition"; groups = [["n1"], ["rest"]]', pattern)
     (alone,) = errors_of(text)
@@ -126,6 +125,8 @@ def test_another_mistake_does_not_change_which_metrics_are_offered(pattern, mist
     ("key", "columns"),
     [
         ("matrix.nodes = [2, 4]", ["nodes=2", "nodes=4"]),
+        ("matrix.rate = [10, 20]", ["rate=10", "rate=20"]),
+        ("matrix.workload.clients = [2, 4]", ["clients=2", "clients=4"]),
         ("matrix.tries = [3, 7]", ["tries=3", "tries=7"]),
         ('vary."system.broken" = ["none", "no-dedup"]', ["correct", "no-dedup"]),
     ],
