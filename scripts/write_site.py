@@ -42,7 +42,7 @@ GALLERY = {
     "TCC": "tcc/lost-try",
     "Local message table (outbox)": "outbox/resend",
     "Paxos, a duel of proposers": "paxos/duel",
-    "Paxos, split roles": "paxos/roles-apart",
+    "Paxos, one role each": "paxos/roles-apart",
 }
 """A built-in experiment for each topic."""
 

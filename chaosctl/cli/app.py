@@ -38,7 +38,7 @@ COMMAND_GROUPS = {
     },
     "Develop a protocol": {
         "test": CommandEntry("test:try_node", "A Maelstrom node: run it under faults, without an experiment file."),
-        "verify": CommandEntry("verify:verify", "A pattern: model-check every interleaving of a few events."),
+        "verify": CommandEntry("verify:verify", "A protocol: model-check every interleaving of a few events."),
     },
     "Analyze results": {
         "report": CommandEntry("report:report", "A recorded run: show its timeline, metrics and evidence."),

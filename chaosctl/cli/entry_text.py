@@ -141,7 +141,7 @@ def _triggers_section(when: Triggers) -> list[str]:
         lines.append(f'  when = {{ event = "{when.event[0]}" }}')
     if when.point:
         lines.append(f'  when = {{ point = "{when.point[0]}:pre" }}')
-    sending = "Sending a message is a point too: ROLE.send.MESSAGE, or with reply or rpc."
+    sending = "Each send is a failpoint too: ROLE.send.MESSAGE, and likewise reply and rpc."
     return [*lines, "", sending, '":pre" is before a point, and ":post" after it, or after an rpc\'s response.']
 
 

@@ -61,11 +61,11 @@ class OverviewLine(NamedTuple):
 
 
 OVERVIEW = {
-    Kind.PATTERNS: OverviewLine(PATTERNS, "Built-in systems: ", ("raft", "paxos", "two-phase-commit")),
-    Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
+    Kind.PATTERNS: OverviewLine(PATTERNS, "Built-in protocols: ", ("raft", "paxos", "two-phase-commit")),
+    Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real servers: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: OverviewLine(FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
     Kind.WORKLOADS: OverviewLine(WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
-    Kind.CHECKS: OverviewLine(CHECKS, "What must be true: ", ("linearizable", "serializable")),
+    Kind.CHECKS: OverviewLine(CHECKS, "Invariants: ", ("linearizable", "serializable")),
     Kind.METRICS: OverviewLine(METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
 

@@ -36,7 +36,7 @@ TOPICS = (
     Topic("local message table", "run outbox/resend", ("outbox/",)),
     # The duel is simulated, because it is a race of milliseconds that real processes do not repeat.
     Topic("Paxos", "run --simulate paxos/duel"),
-    Topic("Paxos, split roles", "run paxos/roles-apart"),
+    Topic("Paxos, one role each", "run paxos/roles-apart"),
     Topic(
         "contention",
         "compare transfers/claim --seeds 9 \\\n"

@@ -21,8 +21,8 @@ pytestmark = pytest.mark.thorough
 COLUMNS = 80
 
 POINTS_OF_NO_RETURN = {
-    "two-phase-commit": {"coordinator": "saving its decision", "participant": "voting yes"},
-    "tcc": {"coordinator": "saving its decision", "participant": "acknowledging Try"},
+    "two-phase-commit": {"coordinator": "logging its decision", "participant": "voting yes"},
+    "tcc": {"coordinator": "logging its decision", "participant": "acknowledging Try"},
     "saga": {"coordinator": "logging the saga,", "participant": "receiving the credit"},
     "outbox": {"producer": "its local commit", "consumer": "receiving the message"},
     "message-transaction": {

@@ -362,7 +362,7 @@ def test_an_election_timeout_must_outlast_a_late_heartbeat_and_fit_twice_into_th
     output = read_output("raft-election/jitter")
     lowest_ms, highest_ms = map(float, re.search(r"pass for \w+ from (\d+) ms to (\d+) ms", output).groups())
     assert 50 + 30 < lowest_ms < highest_ms < 1000 / 2
-    assert re.search(r"elections misses .*? from 50 ms .* failover-time misses .*? to 2 s", output)
+    assert re.search(r"elections fails .*? from 50 ms .* failover-time fails .*? to 2 s", output)
 
 
 def test_the_leader_limits_throughput_by_its_messages():

@@ -136,7 +136,7 @@ def test_each_ending_has_its_reason(store):
     builder.call(500, 5, "info:connection-broken").call(600, 5, "info:crash").call(700, 5, "fail:abort", refused=True)
     builder.call(9000, 5, "info:crash")  # Availability leaves out the grace period.
     [table] = failed_requests_tables(store(builder))
-    assert table.title == "Errors and timeouts: 6, or 75.0 % of operations before the grace period"
+    assert table.title == "Errors and timeouts: 6, or 75.0 % of operations before the recovery period"
     assert table.rows == [
         ("2", "25.0 %", "could not connect to a node"),
         ("2", "25.0 %", "got no response within `workload.timeout`, 1 s (default)"),

@@ -92,7 +92,7 @@ def test_drawn_experiment_round_trips():
 @pytest.mark.thorough
 @pytest.mark.parametrize("start", ['at = "1s"', 'after = "pause"'])
 def test_every_variation_of_a_rolling_restart_can_be_loaded(start):
-    pause = '{ kind = "pause", target = "n1", at = "500ms", duration = "500ms" }'
+    pause = '{ name = "pause", kind = "pause", target = "n1", at = "500ms", duration = "500ms" }'
     rolling = f'{{ kind = "crash", target = "each", {start}, every = "1s", duration = "200ms" }}'
     given = load(f'duration = "4s"\nsystem.pattern = "raft"\nfaults = [{pause}, {rolling}]', catalogue())
     for seed in range(60):

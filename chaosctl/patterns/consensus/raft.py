@@ -85,7 +85,7 @@ class Appended(HeartbeatAck):
     success: bool
     index: int
 
-    caption = "appended {success}, index {index}"
+    caption = "append ok: {success}, index {index}"
     is_periodic = False
 
 

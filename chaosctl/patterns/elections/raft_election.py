@@ -569,8 +569,8 @@ RAFT_ELECTION = Pattern(
     ),
     key_steps={
         ElectionStarted: "times out, and starts an election",
-        RequestVote: "vote for me in term {term}?",
-        Vote: "vote {granted}",
+        RequestVote: "request vote (term {term})",
+        Vote: "vote granted: {granted}",
     },
     cost_metrics={"failover-time": "until a new leader was elected", "messages-per-election": ""},
     options=RaftOptions,

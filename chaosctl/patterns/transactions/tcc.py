@@ -476,11 +476,11 @@ WALKTHROUGH = Walkthrough(
             {"point": "transaction-manager.rpc.try:post"},
         ),
         CrashStep(
-            "coordinator", "every Try succeeded", "saving its decision", {"point": "transaction-manager.decision:pre"}
+            "coordinator", "every Try succeeded", "logging its decision", {"point": "transaction-manager.decision:pre"}
         ),
         CrashStep(
             "coordinator",
-            "saving its decision to commit",
+            "logging its decision to commit",
             "telling anyone",
             {"point": "transaction-manager.decision:post"},
         ),

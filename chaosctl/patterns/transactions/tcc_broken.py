@@ -17,7 +17,7 @@ class TriesAfterCancel(ResourceManager):
 
 
 class ForgetsFences(ResourceManager):
-    """Forgets old cancelled transfers, as Seata does. A very late Try reserves money forever."""
+    """Purges its fence records of old Cancels, as Seata does. A very late Try reserves money forever."""
 
     violates = "nothing-in-doubt"
 

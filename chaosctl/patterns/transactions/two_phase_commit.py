@@ -705,12 +705,12 @@ WALKTHROUGH = Walkthrough(
         CrashStep(
             "coordinator",
             "all prepared and voted yes",
-            "saving its decision",
+            "logging its decision",
             {"point": "transaction-manager.decision:pre"},
         ),
         CrashStep(
             "coordinator",
-            "saving its decision to commit",
+            "logging its decision to commit",
             "telling anyone",
             {"point": "transaction-manager.decision:post"},
         ),

@@ -84,7 +84,7 @@ def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
         title = (
             f"Errors and timeouts during faults: {amount} in that phase"
             if phase == FAULTS
-            else f"Errors and timeouts: {amount} before the grace period"
+            else f"Errors and timeouts: {amount} before the recovery period"
         )
         tables.append(FailedRequestsTable(title, rows))
     return tables

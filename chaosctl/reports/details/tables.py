@@ -155,7 +155,7 @@ def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> 
     if has_availability and (ready_ns := demand_of(run.recording).startup.end_ns):
         yield f"The system was ready at {time_text(ready_ns)}. Earlier failures do not lower availability."
     if info.grace and "operations" in shown_metrics:
-        yield "Counts include the grace period. Overall ratios, rates and latencies do not."
+        yield "Counts include the final recovery period (grace). Other overall values do not."
     if has_availability and info.load.is_closed_loop:
         yield CLOSED_LOOP_NOTE
 

@@ -2,7 +2,7 @@
 
 For example:
 
-    No other node replaced n1. This standby waits for an operator's command "promote".
+    No other node replaced n1. This standby waits for the fault { kind = "operator", ... }.
     "partition" began after consensus: the value was already chosen, and nodes return it from memory.
 """
 

@@ -12,7 +12,7 @@ from chaosctl.reports.summary.summary import summary_of
 from tests.reports.terminal.screens import first_screen
 
 POINTS = {
-    "elections": ["crashes", "starts an election", "vote for me", "vote yes", r"becomes leader \(term 2"],
+    "elections": ["crashes", "starts an election", "request vote", "vote granted: yes", r"becomes leader \(term 2"],
     "leader and workers": [r"downtime +1\.\d+ s", "no standby", "crashes", "restarts", "assigns a task"],
     "split brain": [
         r"n5 acknowledges entry (\d+)",
@@ -28,7 +28,7 @@ POINTS = {
     "message transaction": ["half message", "commits", "crashes", "restarts", "check-back", "commit", "delivers"],
     "local message table": ["inserts a message", "commits", "crashes", "restarts", "the duplicate"],
     "Paxos": ["value 1 in ballot 1.n1", "rejected: ballot 1.n1", "1.n3 chooses value 3", "value 3 in ballot 2.n1"],
-    "Paxos, split roles": ["p1 p2 a1 a2 a3 l1 l2", "promise", "acceptor-2 crashes", "chooses", r"learner-\d learns"],
+    "Paxos, one role each": ["p1 p2 a1 a2 a3 l1 l2", "promise", "acceptor-2 crashes", "chooses", r"learner-\d learns"],
 }
 """What a textbook tells about each topic, as regular expressions in order."""
 
