@@ -57,15 +57,11 @@ def vary_faults(experiment: Experiment, random: Random, *, moves_crashes: bool =
         if isinstance(fault, LinkFault) and not is_active_from_start(fault) and random.random() < P_NARROW:
             changes |= _draw_scope(fault, target, message_names, random)
 
-        # A fault may wait for the end of another one (`after`). If this seed has dropped that one, the fault would
-        # never start, so it gets a start time of its own.
-        has_own_start = fault.after is None and fault.at is not None
-        has_lost_predecessor = fault.after is not None and fault.after not in chosen_names
-        if has_lost_predecessor or (fault.after and fault.target == EACH):  # A predecessor may now end too late.
+        if fault.target == EACH:
+            # A rolling restart must reach its last node before the run ends, so nothing may make it slower or later.
+            changes |= {"every": fault.every, "after": None}
+        elif _needs_start_time(fault, chosen_names):
             changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
-        if fault.target == EACH:  # It keeps the file's timetable, which reaches the last node before the run ends.
-            changes.pop("every", None)
-        elif has_own_start or has_lost_predecessor:
             changes |= _draw_start(fault, experiment, start_times, random)
 
         yield fault.model_copy(update=changes)
@@ -132,6 +128,13 @@ class _StartTimes:
         if self._random.random() < P_CLUSTERED and clustered_s <= self._window.high:
             start_s = clustered_s
         return Range(start_s, start_s)
+
+
+def _needs_start_time(fault: FaultTable, chosen_names: set[str]) -> bool:
+    """Return whether a fault starts at a time, or waits for the end of a fault that this seed has dropped."""
+    if fault.after is None:
+        return fault.at is not None
+    return fault.after not in chosen_names
 
 
 def _draw_start(fault: FaultTable, experiment: Experiment, start_times: _StartTimes, random: Random) -> FieldChanges:

@@ -39,9 +39,9 @@ class LinkOrder:
     arrived: Counter[str] = field(default_factory=Counter)
     """For each sender, the number of its latest message that has arrived here."""
     reset_to: frozenset[str] = frozenset()
-    """The nodes to which this node has sent nothing since it crashed. Its next message to each may follow a gap."""
+    """The nodes to which this node has sent nothing since it crashed. Its next message to each may follow a loss."""
     reset_from: frozenset[str] = frozenset()
-    """The nodes from which nothing new has arrived since this node crashed. Their next message may follow a gap."""
+    """The nodes from which nothing new has arrived since this node crashed. Their next message may follow a loss."""
 
     def next_position(self, sender: str, dest: str) -> Position | None:
         """Count a message of this node, and return its position. None if links are not ordered."""
