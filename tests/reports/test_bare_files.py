@@ -114,7 +114,9 @@ def test_message_table_serves_while_its_broker_is_down():
 )
 def test_screen_says_why_no_standby_took_over(pattern, nodes, fault, reason):
     text = screen(pattern, fault, system=f"nodes = {nodes}")
-    assert re.search(f"No other node replaced .*{reason}", " ".join(text.split()))
+    # Raft elects the other node once the leader has restarted, so its report names only the time of the fault.
+    claim = "n2 could not be replaced from 1.000 s to 3.000 s" if pattern == "raft" else "No other node replaced "
+    assert re.search(f"{claim}.*{reason}", " ".join(text.split()))
 
 
 @pytest.mark.thorough

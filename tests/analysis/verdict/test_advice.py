@@ -39,7 +39,6 @@ def follow(why: str, experiment: Experiment) -> list[str]:
         "Reduce workload.rate": f"workload.rate={(experiment.rate or 0) / 4}",
         "Choose a target that is running": "faults[1].target=n3",
         "Change its `when`": 'faults[0].when={ message = "commit" }',
-        "Use when.nth alone": with_faults(CRASH | FIRST_DECISION),
         "raise `timeout` in [workload]": f"workload.timeout={5 * experiment.workload.timeout}s",
         "set `max` to the longest that you would accept": 'expect.thresholds=["downtime <= 1s"]',
         "Change its `match`": "faults[0].match.nth=1",
@@ -105,7 +104,7 @@ PROVOCATIONS = {
         BANK,
         with_faults(CRASH | {"when": {"message": "commit", "from": "n2"}, "restart_after": "50ms"}),
     ),
-    "point that has passed": (BANK, with_faults(CRASH | FIRST_DECISION | {"at": "600ms"})),
+    "point that is too rare": (BANK, with_faults(CRASH | FIRST_DECISION | {"at": "600ms"}), "faults[0].when.nth=900"),
     "rare requests": (STORE, "workload.rate=5", 'expect.thresholds=["downtime < 100ms"]'),
     "no downtime at all": (STORE, 'expect.thresholds=["downtime <= 0"]'),
     "latency beyond the timeout": (

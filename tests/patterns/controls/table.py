@@ -105,7 +105,7 @@ PAXOS = (
     Mutant(  # Acceptors answer a repeated request in the same way.
         "paxos",
         "asks-all-again",
-        (Edit("Proposer.tell_acceptors", "if acceptor not in answered:", "if True:"),),
+        (Edit("Proposer.tell_acceptors", "if acceptor not in responded:", "if True:"),),
     ),
 )
 
