@@ -118,6 +118,8 @@ def partial_commit_intervals(observed: Observed) -> list[Interval]:
 def _erased_commits(observed: Observed) -> Iterator[Interval]:
     """Yield the time from each crash that erased a commit until the node committed that transaction again."""
     losses_ns = disk_losses_ns(observed.recording)
+    if not losses_ns:
+        return
     for transaction in transactions_of(observed.recording).values():
         for node, commits in group_by_node(transaction.events_of_type(Committed)).items():
             for earlier, later in pairwise(commits):
