@@ -20,6 +20,10 @@ from tests.patterns.expectations import EXPECTATIONS
 
 SEED_COUNTS = (30, 100) if IS_FULL else (2,)
 
+SEEDS_FOR_RARE_BUGS = {"vote-counter": 100}
+"""It needs a duplicated vote within a minority, which one storm in 20 has. So 20 seeds miss it in one of three draws,
+and 100 seeds in one of 170."""
+
 
 @pytest.mark.ci_rows(2)
 @pytest.mark.scaled
@@ -63,10 +67,11 @@ def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
         ]
     ),
 )
-def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
+def test_swarm_finds_a_broken_variant_within_a_few_seeds(pattern, broken):
     experiment = soak_of(pattern, [f'system.broken="{broken}"'])
     text = dump(experiment)
-    assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in range(20))
+    seeds = range(SEEDS_FOR_RARE_BUGS.get(broken, 20))
+    assert any(run_seed(SeedJob(text, seed, swarm=True)).verdict == "fail" for seed in seeds)
 
 
 @pytest.mark.thorough
