@@ -79,6 +79,8 @@ class Phases(msgspec.Struct, frozen=True):
     """End of the experiment's `duration`."""
     end_ns: int
     """End of the grace period."""
+    repair_ns: int | None
+    """When chaosctl ended the faults that were still active; None if there were none."""
     faults: tuple[FaultPeriod, ...]
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
@@ -101,9 +103,11 @@ class Phases(msgspec.Struct, frozen=True):
         sides = _sides_of(recording, partitions)
         homes = (*recording.info.nodes, *recording.info.regions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
+        repairs_ns = [min(fault.end_ns, end_ns) for fault in faults if fault.is_cut_short]
         return cls(
             duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
             end_ns=end_ns,
+            repair_ns=min(repairs_ns, default=None),
             faults=tuple(faults),
             fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(sides),
@@ -164,11 +168,10 @@ class Phases(msgspec.Struct, frozen=True):
 
         For the phases "before" and "after" the result is empty, because the parts of a wait in those phases are exact.
         """
-        repaired = [fault for fault in self.faults if fault.is_cut_short]
-        if not repaired or phase not in (ALL, FAULTS):
+        repair_ns = self.repair_ns
+        if repair_ns is None or phase not in (ALL, FAULTS):
             return []
         since_ns = self.faults[-1].start_ns
-        repair_ns = min(self.end_ns, *(fault.end_ns for fault in repaired))
         ordinary_lengths_ns = (end - start for start, end in spans if since_ns <= start and end < repair_ns)
         longest_ordinary_ns = max(ordinary_lengths_ns, default=0)
         open_at_repair = [(start, end) for start, end in spans if start < repair_ns <= end]
