@@ -124,7 +124,11 @@ class Diagram:
 
     def _rows_without_folds(self, decisive: list[int], limit: int) -> list[DiagramRow]:
         joined = self._joined_steps
-        kept = set(decisive[: max(limit - 1, MAX_DECISIVE_ROWS)])
+        kept: set[int] = set()
+        for position in decisive:
+            extended = kept | {position} | self._messages_handled_by(position)
+            if len(extended) <= max(limit - 1, MAX_DECISIVE_ROWS):
+                kept = extended
         if len(kept) + 1 == len(joined):  # The last step takes no more room than a row that counts it.
             kept = set(range(len(joined)))
         rows = [row for row in self._rows_at(kept) if not row.is_fold]
@@ -132,6 +136,18 @@ class Diagram:
             total = replace(mark, time_ns=rows[-1].step.time_ns, text=f"{mark.text} around these steps")
             rows.append(rows[-1]._replace(step=total))
         return rows
+
+    def _messages_handled_by(self, position: int) -> set[int]:
+        """Return the arrows without which a step makes no sense: a vote needs its request, and "accepts" its accept.
+
+        A step that is important in itself, such as a new leader, needs none.
+        """
+        joined = self._joined_steps
+        step = joined[position]
+        is_reaction = step.is_answer if isinstance(step, Arrow) else step.kind == "event"
+        if not is_reaction or step.rank < StepRank.STEP:
+            return set()
+        return {cause for cause in self._causes_by_position.get(position, ()) if isinstance(joined[cause], Arrow)}
 
     def _rows_at(self, kept: set[int]) -> list[DiagramRow]:
         """Return the rows of these positions, and a mark for each fold."""

@@ -14,7 +14,7 @@ arrow or note that shows an entry.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.history.recording import Recording
@@ -186,7 +186,7 @@ class Priorities:
                     self.causes[step] += causes
                     self._nearest_steps[entry] = [step]
                 else:
-                    self._nearest_steps[entry] = causes
+                    self._nearest_steps[entry] = _arrow_of_own_broadcast(entry, steps) or causes
 
     def _operation_step(self, action: Action) -> Step | None:
         """Return the step that shows a message from or to a client: the start or the end of its operation."""
@@ -199,3 +199,17 @@ class Priorities:
             return None
         is_in_time = action.delivered_ns is not None and action.delivered_ns <= call.ended_ns
         return self._step_by_row[call.completed.index] if is_in_time else None
+
+
+def _arrow_of_own_broadcast(action: Action, steps: Mapping[int, Step]) -> list[Step]:
+    """Return the arrow that stands for the copy of a broadcast which a node sends to itself, if the action is one.
+
+    `steps` has the step of each drawn entry, by the entry's `id`.
+    """
+    if not isinstance(action, TracedMessage) or action.sender != action.receiver:
+        return []
+    arriving_first = sorted(action.round.messages, key=lambda copy: bool(copy.lost_because))
+    for copy in arriving_first:
+        if copy.sender == action.sender and id(copy) in steps:
+            return [steps[id(copy)]]
+    return []

@@ -115,7 +115,7 @@ FIGURES = {
     "raft/old-term-commit": [
         r"n5 becomes leader \(term 2\)",
         r"n1 becomes leader \(term 3\)",
-        "n3>n1 appended yes, index 2",
+        "n3>n1 append ok: yes, index 2",
         "n1 commits entry 2 of term 1",
         r"n5 becomes leader \(term 4\)",
         "n5 log ends with entry 2 of term 2",
