@@ -7,10 +7,14 @@ out at 6 s is missed at 1.002 s.
     successes        |   |                 |   |
     missed                  x   x   x   x
     silence number 0   1          2          3   4
+
+A slow response may have left a node before a fault stopped that node, so it does not show that the system survived the
+fault. If responses take 0.8 s to reach some clients, they keep arriving for the first 0.8 s of an outage. Such a
+*straggler* does not end a silence while all newer requests fail. If those only wait, it may still hide an outage.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
@@ -36,7 +40,10 @@ class Silences:
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
         self._demand = demand
-        successes = sorted((call for call in calls if call.has_result), key=attrgetter("ended_ns"))
+        self._calls = calls
+        self._successes_by_due = [call for call in calls if call.has_result]
+        self._successes_by_end = sorted(self._successes_by_due, key=attrgetter("ended_ns"))
+        successes = [call for call in self._successes_by_end if not self._is_straggler_amid_failures(call)]
         self._successes_ns = [call.ended_ns for call in successes]
         # If a fault came before the first operation, an outage may have begun with that fault.
         earlier_faults_ns = [time_ns for time_ns in demand.fault_starts_ns if time_ns < calls[0].due_ns]
@@ -59,6 +66,26 @@ class Silences:
     def spans_without_misses(self) -> list[Span]:
         return [span for number, span in enumerate(self._spans) if number not in self.with_misses]
 
+    def spans_behind_stragglers(self) -> Iterator[Span]:
+        """Yield each time after a fault in which the only successes were responses that had been slow before it.
+
+        We skip it if the newer requests were about as slow. Responses then keep their order, so that an outage would
+        leave a silence between them anyway.
+        """
+        successes = self._successes_by_end
+        for fault_ns in self._demand.fault_starts_ns:
+            first = stop = bisect_right(successes, fault_ns, key=attrgetter("ended_ns"))
+            while stop < len(successes) and successes[stop].due_ns < fault_ns:
+                stop += 1
+            older = successes[first:stop]
+            if not any(self._demand.usual_latencies.was_surely_slow_at(call, fault_ns) for call in older):
+                continue
+            start_ns, _ = self.span_around(fault_ns)
+            _, end_ns = self.span_around(older[-1].ended_ns)
+            newer = _due_within_and_next(self._successes_by_due, (fault_ns, end_ns))
+            if not newer or 2 * min(call.elapsed_ns for call in newer) < end_ns - fault_ns:
+                yield start_ns, end_ns
+
     def span_around(self, time_ns: int) -> Span:
         """Return the silence in which a time lies."""
         return self._spans[bisect_right(self._successes_ns, time_ns)]
@@ -74,6 +101,18 @@ class Silences:
         last = bisect_left(self._successes_ns, end_ns) + reach
         return {number: self.with_misses[number] for number in range(first, last + 1) if number in self.with_misses}
 
+    def _is_straggler_amid_failures(self, success: Call) -> bool:
+        """Return whether a fault began during a slow operation, and all requests from then on failed, even the next."""
+        starts_ns = self._demand.fault_starts_ns
+        started_count = bisect_left(starts_ns, success.ended_ns)
+        if not started_count or starts_ns[started_count - 1] <= success.due_ns:
+            return False
+        if not self._demand.is_affected(success):
+            return False
+        newer = _due_within_and_next(self._calls, (starts_ns[started_count - 1], success.ended_ns))
+        is_amid_newer = bool(newer) and newer[0].due_ns < success.ended_ns < newer[-1].due_ns
+        return is_amid_newer and not any(call.has_result for call in newer)
+
     def _is_missed(self, call: Call, expected_ns: int, number: int) -> bool:
         """Return whether an operation failed or had to wait in the silence in which its response was expected."""
         since_ns, until_ns = self._spans[number]
@@ -88,3 +127,9 @@ class Silences:
         # operation has also waited if no request succeeded until twice its usual latency had passed.
         has_waited = expected_ns + self._demand.usual_latencies.latency_ns(call) < until_ns <= call.ended_ns
         return has_waited or self._demand.is_affected(call)
+
+
+def _due_within_and_next(calls: Sequence[Call], span: Span) -> Sequence[Call]:
+    """Return those of the sorted calls that were due in a span, and the first one after it."""
+    first, stop = (bisect_left(calls, time_ns, key=attrgetter("due_ns")) for time_ns in span)
+    return calls[first : stop + 1]

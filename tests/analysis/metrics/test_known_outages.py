@@ -240,6 +240,40 @@ def test_a_system_that_becomes_slow_is_not_down(load, slow_ms, since_ms):
     assert Measured("downtime", record(requests)).find().value == 0
 
 
+SLOW_LINK_FROM_MS = 200
+THREE_NODES = loads(rate=40, latency_ms=2, nodes=3)
+
+
+def with_slow_responses(requests, nodes, delay_ms, until_ms):
+    """Return the requests after a link has delayed the responses that these nodes sent until a time."""
+    delayed = []
+    for each in requests:
+        is_delayed = each.node in nodes and SLOW_LINK_FROM_MS <= each.ended_ms < until_ms
+        delayed.append(each._replace(took_ms=each.took_ms + delay_ms) if is_delayed else each)
+    return delayed
+
+
+@examples
+@given(st.integers(300, 1500), SYMPTOMS, THREE_NODES, st.integers(100, 900))
+def test_responses_that_were_still_in_flight_do_not_hide_an_outage(length_ms, symptom, load, delay_ms):
+    outage = Outage(1500, 1500 + length_ms, symptom)
+    requests = with_slow_responses(outage.hit(load.requests()), {"n2"}, delay_ms, until_ms=outage.start_ms)
+    downtime = Measured("downtime", record(requests, [delay(SLOW_LINK_FROM_MS, 4000, delay_ms), outage.fault]))
+    for selection in ({}, {"f": "write"}, {"fault": "crash"}):
+        assert_not_flattered(downtime, outage.seconds, **selection)
+    # Like an error, a slow request counts as part of the outage if no success separates the two.
+    last_success_ms = max(each.ended_ms for each in requests if each.ended_ms < outage.start_ms)
+    assert_not_exaggerated(downtime, Outage(last_success_ms, outage.end_ms).seconds + precision_s(load))
+
+
+@examples
+@given(st.sampled_from([{"n2"}, {"n1", "n2", "n3"}]), THREE_NODES, st.integers(100, 900))
+def test_a_harmless_crash_amid_slow_responses_is_no_outage(nodes, load, delay_ms):
+    requests = with_slow_responses(load.requests(), nodes, delay_ms, until_ms=4000)
+    run = record(requests, [delay(SLOW_LINK_FROM_MS, 4000, delay_ms), Fault(1500, 2500)])
+    assert Measured("downtime", run).find().value == 0
+
+
 # Availability.
 
 
