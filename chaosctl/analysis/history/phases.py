@@ -200,11 +200,9 @@ class Phases(msgspec.Struct, frozen=True):
         return latest if time_ns < latest.end_ns else None
 
 
-def side_label(side: str, *, has_quorum: bool) -> str:
-    """Return what reports call a side. A design without a quorum has no majority, so its sides only differ in size."""
-    if has_quorum:
-        return f"{side} side"
-    return "larger side" if side == MAJORITY else "smaller side"
+def side_label(side: str) -> str:
+    """Return what reports call a side, such as "majority side"."""
+    return f"{side} side"
 
 
 def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:

@@ -217,7 +217,7 @@ def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
     words = [part.type, part.side, region_label(part.region)]
     if part.fault:
         words.append(f"fault {part.fault}")
-    labels = [slice_label(word, has_quorum=run.recording.info.has_quorum) for word in words if word]
+    labels = [slice_label(word) for word in words if word]
     return printable(", ".join([label, *labels]))
 
 

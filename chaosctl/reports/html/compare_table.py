@@ -25,9 +25,7 @@ from chaosctl.analysis.history.files.search_documents import (
     Series,
     label_text,
 )
-from chaosctl.analysis.history.phases import side_label
 from chaosctl.analysis.metrics import METRICS, measures_damage
-from chaosctl.experiment.model import SIDES
 from chaosctl.reports.html.cards import Tone
 from chaosctl.reports.html.plots import AvailabilitySpan, Scale
 from chaosctl.reports.html.search_page import RunLink
@@ -130,17 +128,10 @@ def _strip_rows(document: CompareDocument, scale: Scale) -> Iterator[StripRow]:
     """Yield a row for each series that any variant has. An *anomaly* is a series that counts damage."""
     window_ns = to_ns(document["window_s"])
     columns = document["columns"]
-    # Without a quorum, the majority is called the larger side. Both share a row, as they do among the numbers.
-    names = {series["name"] for series in compare_text.all_series(document)}
-    synonyms = {}
-    for side in SIDES:
-        if side_label(side, has_quorum=True) in names:
-            synonyms[side_label(side, has_quorum=False)] = side_label(side, has_quorum=True)
-
     by_row: defaultdict[tuple[str, str], dict[int, Series]] = defaultdict(dict)
     for number, column in enumerate(columns):
         for series in column["over_time"]:
-            by_row[series["kind"], synonyms.get(series["name"], series["name"])][number] = series
+            by_row[series["kind"], series["name"]][number] = series
 
     for kind, name in sorted(by_row, key=lambda row: SERIES_ORDER.index(row[0])):
         by_column = by_row[kind, name]

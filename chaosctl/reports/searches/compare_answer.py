@@ -245,7 +245,7 @@ def _scope_text(row: ComparedMetric) -> str:
     words = []
     for part in row["slice"]:
         if part in SIDES:
-            words.append(f"on the {slice_label(part, has_quorum=row.get('has_quorum', True))}")
+            words.append(f"on the {slice_label(part)}")
         elif part.startswith(REGION_PREFIX):
             words.append(f"in {part}")
         else:

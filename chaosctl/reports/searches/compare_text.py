@@ -329,8 +329,7 @@ def slice_label(metric_slice: ComparedMetric, columns: Sequence[ColumnSummary]) 
     metric = printable(metric_slice["metric"])
     if not metric_slice["slice"]:
         return with_deadline(metric, {column["deadline"] for column in columns})
-    has_quorum = metric_slice.get("has_quorum", True)
-    slices = [printable(formatting.slice_label(part, has_quorum=has_quorum)) for part in metric_slice["slice"]]
+    slices = [printable(formatting.slice_label(part)) for part in metric_slice["slice"]]
     return ", ".join([metric, *slices])
 
 

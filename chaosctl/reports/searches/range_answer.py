@@ -57,8 +57,7 @@ def value_text(value: TriedValue) -> str:
 def threshold_name(threshold: ComparedThreshold) -> str:
     """Return "latency-p95", or "availability (during faults, majority side)"."""
     phase = "" if threshold["phase"] == "all" else PHASE_LABELS[threshold["phase"]]
-    has_quorum = threshold.get("has_quorum", True)
-    scope = join_nonempty(", ", phase, *(slice_label(part, has_quorum=has_quorum) for part in threshold["slice"]))
+    scope = join_nonempty(", ", phase, *(slice_label(part) for part in threshold["slice"]))
     return printable(f"{threshold['metric']} ({scope})" if scope else threshold["metric"])
 
 

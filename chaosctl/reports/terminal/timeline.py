@@ -67,7 +67,7 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[TimelineRow]:
         return []
     phases = Phases.of(run.recording)
     faults = list(_faults_by_kind(phases.faults))
-    sides = {slice_label(side, has_quorum=run.recording.info.has_quorum): side for side in phases.named_sides}
+    sides = {slice_label(side): side for side in phases.named_sides}
 
     labels = ["availability", *sides, *(label for label, _ in faults)]
     longest_label = max(map(len, labels))

@@ -200,10 +200,10 @@ def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
     return f"{math.floor(100 * low) / 100:.2f} to {math.ceil(100 * high) / 100:.2f} s"
 
 
-def slice_label(name: str, *, has_quorum: bool) -> str:
+def slice_label(name: str) -> str:
     """Return the display name of a slice."""
     if name in (MAJORITY, MINORITY):
-        return side_label(name, has_quorum=has_quorum)
+        return side_label(name)
     return SLICE_LABELS.get(name, name)
 
 

@@ -37,7 +37,6 @@ class Timeline(msgspec.Struct):
     """For each kind of fault, the spans of time in which it was active."""
     anomalies: dict[str, list[int]] = {}
     """When each stale read began, and when each lost write was acknowledged."""
-    has_quorum: bool = True
 
     @classmethod
     def of(cls, run: RunResult, metrics: dict[str, float]) -> "Timeline":
@@ -45,7 +44,7 @@ class Timeline(msgspec.Struct):
         phases = Phases.of(recording)
         length_ns = window_length_ns(phases.end_ns)
         count = math.ceil(phases.end_ns / length_ns)
-        timeline = cls(phases.end_ns, {}, has_quorum=recording.info.has_quorum)
+        timeline = cls(phases.end_ns, {})
         for side in ("", *phases.named_sides):
             timeline.availability[side] = availability_windows(recording, count, side, length_ns=length_ns)
         for fault in phases.faults:
@@ -104,7 +103,7 @@ def _availability_series(runs: Sequence[Timeline], spans: Sequence[Span]) -> Ite
         means = []
         for span in spans:  # A shorter run may have shorter windows, so several of them can fall into one span.
             means.append(_mean([share for time, share in shares if _overlap(span, time)]))
-        name = side_label(side, has_quorum=runs[0].has_quorum) if side else "availability"
+        name = side_label(side) if side else "availability"
         yield Series(kind="availability", name=name, values=means)
 
 

@@ -100,8 +100,8 @@ def test_bound_and_phase_can_be_written_as_reports_print_them(metric, phase):
 @pytest.mark.parametrize(
     ("words", "keys"),
     [
-        (f"for write on the {slice_label('majority', has_quorum=True)}", {"f": "write", "side": "majority"}),
-        (f"on the {slice_label('minority', has_quorum=False)}", {"side": "minority"}),
+        (f"for write on the {slice_label('majority')}", {"f": "write", "side": "majority"}),
+        (f"on the {slice_label('minority')}", {"side": "minority"}),
         ("on n2 after faults", {"side": "n2", "phase": "after"}),
         ("in eu", {"region": "eu"}),
     ],

@@ -104,7 +104,7 @@ def test_a_trade_off_takes_two_sentences():
     fast = column_of(lost_writes__all=46, availability__faults__minority=1, latency_p95__faults=2)
     assert sentences(as_document(comparison_of(safe, fast))) == [
         "column-1 lost 46 acknowledged writes, and column-0 none (medians of 10 seeds).",
-        "In return, column-1 served 100 % of the operations on the smaller side during faults, and column-0 none.",
+        "In return, column-1 served 100 % of the operations on the minority side during faults, and column-0 none.",
     ]
 
 

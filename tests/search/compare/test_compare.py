@@ -387,13 +387,13 @@ def test_cap_is_one_picture():
     split = slice(round(1 / document["window_s"]), round(2.5 / document["window_s"]))
     assert sum(consistent["partition"]) == sum(consistent["partition"][split]) == split.stop - split.start
     assert set(consistent["minority side"][split]) - {None} == {0}
-    assert set(available["smaller side"][split]) - {None} == {1}
+    assert set(available["minority side"][split]) - {None} == {1}
     lost = next(one for one in document["metrics"] if (one["metric"], one["phase"]) == ("lost-writes", "all"))
     assert sum(available["lost writes"]) == lost["values"][1]["median"] > 0
     assert "lost writes" not in consistent
 
     first_screen = render(document, ASCII, 80).splitlines()[:24]
-    unserved, served = (line for line in first_screen if line.startswith(("  minority side", "  smaller side")))
+    unserved, served = (line for line in first_screen if line.startswith("  minority side"))
     assert ("0" in unserved, "#" in unserved, "0" in served, "#" in served) == (True, False, False, True)
 
 
