@@ -119,7 +119,7 @@ class Recount:
             case "txn":
                 return _missed_appends(read, earlier)
             case "balance":
-                return {call.start for call in earlier if call.result["place"] > read.result["place"]}
+                return {call.start for call in earlier if call.result["index"] > read.result["index"]}
             case "audit":
                 return {str(call.sent) for call in earlier} - set(read.result)
         return {call.sent["number"] for call in earlier} - {row[0] for row in read.result}

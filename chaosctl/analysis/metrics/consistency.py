@@ -10,7 +10,7 @@ miss is *lost*:
                              stale read         lost write
 
 A bank account shows what a split brain cost. An *entry* is a deposit or a withdrawal. The node that acknowledges it
-reports its *place*: its line number in the account's statement. Two leaders at once can give out the same place, and
+reports its *index*: its line number in the account's statement. Two leaders at once can give out the same index, and
 can each pay out the same money.
 """
 
@@ -162,7 +162,7 @@ class Siblings:
 class ConflictingWrites:
     """Acknowledged account entries that have the same ledger index as another one.
 
-    An entry is a deposit or a withdrawal, and its place is its line number in the account's statement. If two leaders
+    An entry is a deposit or a withdrawal, and its index is its line number in the account's statement. If two leaders
     each acknowledge an entry as line 7, that makes 2 conflicting writes.
     """
 
@@ -179,8 +179,8 @@ class ConflictingWrites:
         entries = successful_calls(recording, "deposit") + successful_calls(recording, "withdraw")
         if not entries:
             return []
-        entries_by_place = Counter(call.result["place"] for call in entries)
-        conflicting = sum(count for count in entries_by_place.values() if count > 1)
+        entries_by_index = Counter(call.result["index"] for call in entries)
+        conflicting = sum(count for count in entries_by_index.values() if count > 1)
         return [MeasuredValue(conflicting, samples=len(entries))]
 
 

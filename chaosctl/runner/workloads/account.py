@@ -4,12 +4,12 @@ It shows the cost of a split brain, in which two nodes both act as the primary. 
 overdrawn, or the entries of one side are lost.
 
 Each deposit or withdrawal is an *entry* with a unique number. The *statement* lists all entries in order, and an
-entry's *place* is its position there.
+entry's *index* is its position there, which a node returns as "place".
 
     operation  value                        result
-    deposit    {"number": 7, "amount": 10}  the same, with its "place" and the new "balance"
+    deposit    {"number": 7, "amount": 10}  the same, with its "index" and the new "balance"
     withdraw   {"number": 8, "amount": 5}   likewise
-    balance    null                         {"place": ..., "balance": ...}
+    balance    null                         {"index": ..., "balance": ...}
     statement  null                         [[7, 10], [8, -5]], pairs of number and signed amount
 """
 
@@ -113,7 +113,7 @@ class Account(Workload):
         """Return a statement as [number, amount] pairs. Other results get the entry's position and the balance."""
         if invocation.f == "statement":
             return Outcome("ok", [[require_int(number), require_int(amount)] for number, amount in reply["entries"]])
-        entry = {"place": require_int(reply["place"]), "balance": require_int(reply["balance"])}
+        entry = {"index": require_int(reply["place"]), "balance": require_int(reply["balance"])}
         if invocation.f == "balance":
             return Outcome("ok", entry)
         return Outcome("ok", invocation.value | entry)

@@ -12,7 +12,7 @@ from tests.analysis.metrics.values import claim
 
 def withdraw(run: RunBuilder, *, at_ms: int, number: int, amount: int, place: int) -> None:
     """Add an acknowledged withdrawal."""
-    run.call(at_ms, 5, f="withdraw", value={"number": number, "amount": amount, "place": place, "balance": 0})
+    run.call(at_ms, 5, f="withdraw", value={"number": number, "amount": amount, "index": place, "balance": 0})
 
 
 def test_account_metrics_count_acknowledged_entries():
@@ -45,7 +45,7 @@ def test_a_run_without_an_account_has_no_such_metrics():
 def test_an_indeterminate_entry_never_raises_the_overdraft(f, outcome, amount, overdrawn):
     run = RunBuilder(options={"opening": 100}, workload="account")
     withdraw(run, at_ms=100, number=1, amount=160, place=1)
-    measured = run.call(200, 5, outcome, f=f, value={"number": 2, "amount": amount, "place": 2}).metric("overdrawn")
+    measured = run.call(200, 5, outcome, f=f, value={"number": 2, "amount": amount, "index": 2}).metric("overdrawn")
     assert (measured.value, measured.samples) == (overdrawn, 2)
 
 
@@ -53,5 +53,5 @@ def test_an_indeterminate_entry_never_raises_the_overdraft(f, outcome, amount, o
 def test_an_overdraft_needs_an_opening_balance_and_an_entry(options, overdrawn):
     run = RunBuilder(options=options, workload="account")
     assert claim(run, "overdrawn") is None
-    run.call(100, 5, f="deposit", value={"number": 1, "amount": 5, "place": 1})
+    run.call(100, 5, f="deposit", value={"number": 1, "amount": 5, "index": 1})
     assert claim(run, "overdrawn") == overdrawn

@@ -1,14 +1,14 @@
 """Checks for one replicated account: acknowledged entries survive, answers are consistent, and no money is paid twice.
 
-An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `place`, the number
+An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `index`, the number
 of entries so far. At the end of the run, clients ask each node for its *final ledger*, which lists all entries in
 order. If that order fits every answer and real time, it is a linearization (M. Herlihy, J. Wing, "Linearizability",
 1990). So these checks need not search for an order.
 
 For example, with an opening balance of 100:
 
-    deposit 10    balance 110, place 1
-    deposit 5     balance 105, place 1    violation: the statement [+10, +5] has 110 at place 1
+    deposit 10    balance 110, index 1
+    deposit 5     balance 105, index 1    violation: the statement [+10, +5] has 110 at index 1
 
 One check, `acknowledged-copied`, reads the nodes' reports of what they have saved instead of the statement.
 """
@@ -91,8 +91,8 @@ class AcknowledgedCopied:
             while saves and saves[0].time <= call.last.time:
                 save = saves.popleft()
                 saved_counts[save.ballot][save.node] = save.count
-            if all(replicas < required for replicas in _replicas_by_ballot(saved_counts, _place(call))):
-                nodes = count_text(max(_replicas_by_ballot(saved_counts, _place(call)), default=0), "node")
+            if all(replicas < required for replicas in _replicas_by_ballot(saved_counts, _index(call))):
+                nodes = count_text(max(_replicas_by_ballot(saved_counts, _index(call)), default=0), "node")
                 why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had persisted it."
                 return violated(why, _acknowledgement_evidence(call))
         return passed("Enough nodes had persisted every acknowledged entry.", acknowledged=len(acknowledged))
@@ -193,9 +193,9 @@ def _amount(call: Call) -> int:
     return int(call.invoked.value["amount"])
 
 
-def _place(call: Call) -> int:
+def _index(call: Call) -> int:
     """Return how many entries the account had, according to an answer."""
-    return int(call.result["place"])
+    return int(call.result["index"])
 
 
 def _final_statements(recording: Recording) -> list[_Statement]:
@@ -206,7 +206,7 @@ def _final_statements(recording: Recording) -> list[_Statement]:
 
 
 def _answers(recording: Recording) -> list[Call]:
-    """Return the operations that returned a balance and its place."""
+    """Return the operations that returned a balance and its index."""
     return _acknowledged_calls(recording) + successful_calls(recording, "balance")
 
 
@@ -246,13 +246,13 @@ def _discard_evidence(recording: Recording, entry: _AccountEntry) -> list[Eviden
     return []
 
 
-def _replicas_by_ballot(saved_counts: _SavedCounts, place: int) -> Iterator[int]:
-    """Yield how many nodes have saved the entry at `place` under each ballot. The newest, which is likeliest, is first.
+def _replicas_by_ballot(saved_counts: _SavedCounts, index: int) -> Iterator[int]:
+    """Yield how many nodes have saved the entry at `index` under each ballot. The newest, which is likeliest, is first.
 
-    Saves under different ballots do not add up, because two leaders may have put different entries at that place.
+    Saves under different ballots do not add up, because two leaders may have put different entries at that index.
     """
     for count_by_node in reversed(saved_counts.values()):
-        yield sum(saved_count >= place for saved_count in count_by_node.values())
+        yield sum(saved_count >= index for saved_count in count_by_node.values())
 
 
 def _required_replicas(recording: Recording) -> int:
@@ -282,45 +282,45 @@ def _find_inconsistent_statements(statements: list[_Statement], longest: _Statem
 
 
 def _find_inconsistent_answers(recording: Recording, statement: _Statement, opening: int) -> Iterator[CheckResult]:
-    """Find answers with a balance that the statement contradicts, or with a place that real time contradicts."""
+    """Find answers with a balance that the statement contradicts, or with an index that real time contradicts."""
     balances = list(accumulate((entry.change for entry in statement.entries), initial=opening))
-    advancing_answers: list[Call] = []  # Those that had a higher place than all before them.
+    advancing_answers: list[Call] = []  # Those that had a higher index than all before them.
     for call in sorted(_answers(recording), key=lambda call: (call.last.time, call.invoked.index)):
         yield from _find_wrong_balance(call, balances, statement)
-        yield from _find_stale_place(call, advancing_answers)
-        if not advancing_answers or _place(call) > _place(advancing_answers[-1]):
+        yield from _find_stale_index(call, advancing_answers)
+        if not advancing_answers or _index(call) > _index(advancing_answers[-1]):
             advancing_answers.append(call)
 
 
 def _find_wrong_balance(call: Call, balances: list[int], statement: _Statement) -> Iterator[CheckResult]:
-    """Compare an answer with the statement at its place. `balances` has the balance at each place."""
-    place = _place(call)
+    """Compare an answer with the statement at its index. `balances` has the balance at each index."""
+    index = _index(call)
     balance = int(call.result["balance"])
-    if place >= len(balances):
+    if index >= len(balances):
         contradiction = f"ends with entry {len(balances) - 1}"
-    elif balances[place] != balance:
-        contradiction = f"gives {balances[place]}"
-    elif call.invoked.f in ENTRY_OPERATIONS and (place == 0 or statement.entries[place - 1] != _entry_of(call)):
+    elif balances[index] != balance:
+        contradiction = f"gives {balances[index]}"
+    elif call.invoked.f in ENTRY_OPERATIONS and (index == 0 or statement.entries[index - 1] != _entry_of(call)):
         contradiction = f"does not have {_entry_text(call)} there"
     else:
         return
-    why = f"{call.last.node} returned balance {balance} after entry {place}, but the final ledger {contradiction}."
+    why = f"{call.last.node} returned balance {balance} after entry {index}, but the final ledger {contradiction}."
     finding = violated(why, operation_evidence(call.last, _answer_text(call)), statement.evidence())
     yield at_least_one(finding, "response", "inconsistent with the final ledger", MISSING_WRITES)
 
 
-def _find_stale_place(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
-    """Compare an answer with the highest place that any client had received before its request.
+def _find_stale_index(call: Call, advancing_answers: list[Call]) -> Iterator[CheckResult]:
+    """Compare an answer with the highest index that any client had received before its request.
 
-    Once a client has seen place 5, a later read must see at least place 5, and a later deposit must get at least 6.
-    The places in `advancing_answers` ascend, so the last answer before the request has the highest one.
+    Once a client has seen index 5, a later read must see at least index 5, and a later deposit must get at least 6.
+    The indexes in `advancing_answers` ascend, so the last answer before the request has the highest one.
     """
-    entries_seen = _place(call)
+    entries_seen = _index(call)
     if call.invoked.f in ENTRY_OPERATIONS:
-        entries_seen -= 1  # The place includes the call's own entry.
+        entries_seen -= 1  # The index includes the call's own entry.
     preceding = (answer for answer in reversed(advancing_answers) if answer.last.time < call.invoked.time)
     earlier = next(preceding, None)
-    if earlier and entries_seen < _place(earlier):
+    if earlier and entries_seen < _index(earlier):
         finding = violated(
             f"A response reflects an older state than an earlier one: {_answer_text(call)}.",
             operation_evidence(earlier.last, _answer_text(earlier)),
@@ -349,7 +349,7 @@ def _acknowledgement_evidence(call: Call) -> Evidence:
 
 def _answer_text(call: Call) -> str:
     action = "returned" if call.invoked.f == "balance" else f"acknowledged {_entry_text(call)} and returned"
-    return f"{call.last.node} {action} balance {call.result['balance']} after entry {_place(call)}"
+    return f"{call.last.node} {action} balance {call.result['balance']} after entry {_index(call)}"
 
 
 def _entry_text(call: Call) -> str:

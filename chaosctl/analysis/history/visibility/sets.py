@@ -150,20 +150,20 @@ def _never_added_again(removals: list[Write], adds: list[Write]) -> list[Write]:
 def _balance_reads(recording: Recording, acknowledged_writes: list[Write]) -> list[Read]:
     """Return the reads of an account's balance, with the entries that they missed.
 
-    The answer to an entry gives the entry's `place`, which is its line in the statement. A balance gives the place up
-    to which it has counted. So a balance at place 7 misses the entry at place 8, if that entry was acknowledged before
+    The answer to an entry gives the entry's `index`, which is its line in the statement. A balance gives the index up
+    to which it has counted. So a balance at index 7 misses the entry at index 8, if that entry was acknowledged before
     the client asked for the balance.
     """
-    places = {write: write.call.result["place"] for write in acknowledged_writes}
-    # Places need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.
-    highest_places = list(accumulate(places.values(), max))
+    indexes = {write: write.call.result["index"] for write in acknowledged_writes}
+    # Indexes need not grow in order of acknowledgement, but their running maximum does. So we can bisect that.
+    highest_indexes = list(accumulate(indexes.values(), max))
 
     reads = []
     for call in successful_calls(recording, "balance"):
-        place = call.result["place"]
-        start = bisect_right(highest_places, place)  # No write before this one has a later place.
+        index = call.result["index"]
+        start = bisect_right(highest_indexes, index)  # No write before this one has a later index.
         earlier_writes = acknowledged_writes[start : count_acknowledged_before(acknowledged_writes, call)]
-        missed = [write for write in earlier_writes if places[write] > place]
+        missed = [write for write in earlier_writes if indexes[write] > index]
         reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
     return reads
 

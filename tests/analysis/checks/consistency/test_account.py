@@ -33,7 +33,7 @@ def parse_account(operations: str, *statements: list[list[int]], events: str = "
         f, value = parse_request(request)
         if answer:
             place, balance = map(int, answer.split("/"))
-            run.call(f, start_ms, end_ms, value=value, result=(value or {}) | {"place": place, "balance": balance})
+            run.call(f, start_ms, end_ms, value=value, result=(value or {}) | {"index": place, "balance": balance})
         else:
             run.call(f, start_ms, end_ms, f"fail:{error}" if error else "info", value=value)
     for at_ms, entries in enumerate(statements, start=END_MS):
@@ -97,7 +97,7 @@ TWO_COPIES = "@10 n1 accepted ballot=1 value=2; n2 accepted ballot=1 value=2"
 def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     deposit = {"number": 1, "amount": 20}
     run = RecordingBuilder(events, nodes, options={"rule": rule})
-    run.call("deposit", 5, 100, value=deposit, result=deposit | {"place": 2, "balance": 120})
+    run.call("deposit", 5, 100, value=deposit, result=deposit | {"index": 2, "balance": 120})
     assert run.check("acknowledged-copied").result == verdict
 
 

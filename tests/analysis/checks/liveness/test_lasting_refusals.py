@@ -6,7 +6,7 @@ from chaosctl.analysis.metrics import measure_all
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 WORKLOADS = {
-    "account": ("withdraw", {"number": 1, "amount": 5}, "balance", lambda left: {"place": 1, "balance": left}),
+    "account": ("withdraw", {"number": 1, "amount": 5}, "balance", lambda left: {"index": 1, "balance": left}),
     "bank": ("transfer", {"from": "a0", "to": "a1", "amount": 5}, "audit", lambda left: {"a0": left, "a1": 50}),
     "order": (
         "buy",
@@ -29,7 +29,7 @@ def history(workload, is_refused, left=lambda _at_ms: 1000, nodes=("n1",), **inf
             refused = is_refused(at_ms, node)
             outcome = "fail:abort" if refused else "ok"
             run.call(
-                f, at_ms + 20, at_ms + 30, outcome, value=value, result=value | {"place": 1}, node=node, refused=refused
+                f, at_ms + 20, at_ms + 30, outcome, value=value, result=value | {"index": 1}, node=node, refused=refused
             )
     return run
 
