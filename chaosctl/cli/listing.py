@@ -130,7 +130,7 @@ def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list[
 def _recommendations(phrase: str) -> list[str]:
     """Return lines with the commands of the topics whose term or command has all words of a phrase."""
     stems = stems_of(phrase)
-    topics = [topic for topic in TOPICS if stems <= stems_of(f"{topic.term} {topic.command}")]
+    topics = [topic for topic in TOPICS if stems <= stems_of(f"{topic.term} {topic.synonym} {topic.command}")]
     return ["", "Start with:", *map(_topic_row, topics)] if stems and topics else []
 
 

@@ -20,6 +20,8 @@ class Topic(NamedTuple):
 
     They are needed only if the names themselves do not tell the term.
     """
+    synonym: str = ""
+    """Another term by which a search finds the topic."""
 
 
 TOPICS = (
@@ -33,7 +35,7 @@ TOPICS = (
     Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
     Topic("TCC", "run tcc/lost-try"),
     Topic("message transaction", "run message-transaction/producer-crash"),
-    Topic("local message table", "run outbox/resend", ("outbox/",)),
+    Topic("transactional outbox", "run outbox/resend", ("outbox/",), synonym="local message table"),
     # The duel is simulated, because it is a race of milliseconds that real processes do not repeat.
     Topic("Paxos", "run --simulate paxos/duel"),
     Topic("Paxos, one role each", "run paxos/roles-apart"),
@@ -95,7 +97,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Transactional message, broker, prepared or half message, checking back, message queue.
     "消息事务 事务消息 消息中间件 预备消息 半消息 回查 消息队列 mq": ("message-transaction/",),
     # Local transaction, local message table, producer, consumer, periodic scan.
-    "本地事务 本地消息表 消息生产方 消息消费方 定时扫描": ("outbox/",),
+    "本地事务 本地消息表 消息生产方 消息消费方 定时扫描 local-message-table": ("outbox/",),
     # Retry, sending again, idempotence.
     "重试 重试发送 幂等": ("outbox/lossy", "outbox/no-dedup", "saga/no-idempotence", "two-phase-commit/no-retry"),
     # Compensation, compensating message, rollback.

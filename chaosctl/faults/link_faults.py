@@ -331,7 +331,9 @@ class Delay(LinkFault):
                 yield Contradiction("amount" if self.amount else "latency", "delays nothing. It must be more than 0.")
         if self.holds_messages() and self.duration is None and self.until is None:
             yield Contradiction(
-                "", 'needs `amount`, such as "100ms", or `latency`. A hold needs `duration` or `until`.'
+                "",
+                'needs `amount`, such as "100ms", or `latency`. '
+                "To hold messages back until the fault ends, give `duration` or `until` instead.",
             )
 
     @field_validator("latency", mode="before")
@@ -456,7 +458,7 @@ class Reorder(LinkFault):
 
 
 class Reset(LinkFault):
-    """Resets TCP connections between nodes of a service: each one that is used, and each new one."""
+    """Resets TCP connections between nodes of a service: existing ones on their next use, and all new ones."""
 
     can_hit_one_message = True
     needs_connections = True
@@ -534,7 +536,7 @@ class HalfOpen(LinkFault):
 
 
 class Status(LinkFault):
-    """Responds to HTTP requests or emails with an error, and closes their connection. The service does not get them."""
+    """Rejects HTTP or SMTP requests with an error status, and closes their connection. The service never sees them."""
 
     can_hit_one_message = True
     needs_connections = True

@@ -172,7 +172,7 @@ class Discarded(Event):
     term: int
     numbers: list[int]
 
-    caption = "discards {numbers}"
+    caption = "discards divergent entries: {numbers.count}"
     cells = {"last saved": ""}
 
 

@@ -80,6 +80,7 @@ class Alive(Message):
     term: int
     round: int
 
+    caption = "heartbeat, term {term}"
     is_periodic = True
 
 
@@ -89,6 +90,7 @@ class AliveAck(Message):
     term: int
     round: int
 
+    caption = "heartbeat ack, term {term}"
     is_periodic = True
 
 

@@ -717,7 +717,7 @@ WALKTHROUGH = Walkthrough(
 
 MESSAGE_TRANSACTION = Pattern(
     name="message-transaction",
-    summary="A broker hides a message until its transaction has committed, and checks back if no outcome arrives",
+    summary="Transactional message: a broker holds a half message until the local commit, or checks back",
     roles=AlwaysResponding({"broker": Broker, "resource-manager": ResourceManager}),
     workloads=("bank", "order"),
     checks=(
@@ -734,7 +734,7 @@ MESSAGE_TRANSACTION = Pattern(
     work_fields=("gid", "message"),
     walkthrough=WALKTHROUGH,
     key_steps={
-        Half: "half message: the broker keeps it, but hides it",
+        Half: "half message: stored, but not yet delivered",
         BranchCommitted: "commits its local transaction",
         Check: "check-back: did you commit?",
         GaveUp: "discards the half message after check-back {checks}",

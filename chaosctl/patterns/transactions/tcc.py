@@ -538,8 +538,8 @@ TCC = Pattern(
     walkthrough=WALKTHROUGH,
     key_steps={
         Try: "Try: reserve what this transaction needs",
-        Reserved: "saves its Try, and holds no lock, so others proceed",
-        Decided: "saves its decision to {decision}, reason: {cause}",
+        Reserved: "commits its Try, and holds no lock",
+        Decided: "logs its decision to {decision}, reason: {cause}",
         Confirm: "Confirm, to each: commit the reservation",
         Cancel: "Cancel, to each: undo the Try",
         Cancelled: "releases its reservation",

@@ -272,7 +272,11 @@ def _failure_text(column: ColumnSummary) -> str:
     always = [name for name, count in column["violated"].items() if count == failed]
     checks = [name for name in always if name not in METRICS]
     names, noun = (checks, "check") if checks else (always, "threshold")
-    what = f"the {_listed(names)} {plural(len(names), noun)}" if names else ""
+    what = ""
+    if len(names) > MAX_NAMES:
+        what = f"{len(names)} {plural(len(names), noun)}"
+    elif names:
+        what = f"the {_listed(names)} {plural(len(names), noun)}"
     how_often = f"in {failed} of {seeds} seeds" if failed < seeds else ""
     return join_nonempty(" ", "failed", what, how_often)
 

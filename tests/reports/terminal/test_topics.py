@@ -24,9 +24,9 @@ POINTS = {
     "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 becomes leader", "n4 acknowledges"],
     "BASE": ["reads stale", "pending", r"order (\d+) \(lost", "heals", r"order \1: it is filled"],
     "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
-    "TCC": ["succeeded", "─►──✗│", "Try:", "no lock", "saves its decision", "─►──►│", "Cancel", "n2 releases"],
+    "TCC": ["succeeded", "─►──✗│", "Try:", "no lock", "logs its decision", "─►──►│", "Cancel", "n2 releases"],
     "message transaction": ["half message", "commits", "crashes", "restarts", "check-back", "commit", "delivers"],
-    "local message table": ["inserts a message", "commits", "crashes", "restarts", "the duplicate"],
+    "transactional outbox": ["inserts a message", "commits", "crashes", "restarts", "the duplicate"],
     "Paxos": ["value 1 in ballot 1.n1", "rejected: ballot 1.n1", "1.n3 chooses value 3", "value 3 in ballot 2.n1"],
     "Paxos, one role each": ["p1 p2 a1 a2 a3 l1 l2", "promise", "acceptor-2 crashes", "chooses", r"learner-\d learns"],
 }

@@ -105,7 +105,7 @@ WALKTHROUGH = Walkthrough(
 
 OUTBOX = Pattern(
     name="outbox",
-    summary="A local message table: the transfer and its message are saved in one local transaction",
+    summary="Transactional outbox (local message table): one local transaction saves a transfer and its message",
     roles=AlwaysResponding({"resource-manager": ResourceManager, "broker": Broker}),
     workloads=("bank", "order"),
     checks=(
@@ -128,8 +128,8 @@ OUTBOX = Pattern(
             "broker": "saves the message in its queue",
         },
         BranchCommitted: "commits its local transaction",
-        Deliver: "send the message from the table",
-        Publish: "publish the message from the table",
+        Deliver: "relay the message from the outbox",
+        Publish: "publish the message from the outbox",
         Push: "the broker delivers the message",
         Absorbed: "finds it in its inbox, and ignores the duplicate",
         StepRefused: "rejects its step, so earlier ones are compensated",
