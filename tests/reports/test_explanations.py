@@ -94,3 +94,17 @@ def test_a_promoted_backup_is_not_called_the_leader_before_its_promotion(simulat
         '"promote" to n2, '
         in summary_of(simulated(experiment('pattern = "primary-backup"', crash, promotion))).sentence
     )
+
+
+@pytest.mark.parametrize(("pattern", "role"), [("outbox", "participant"), ("orders", "stock")])
+def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(simulated, pattern, role):
+    def run_with(target):
+        return simulated(
+            experiment(f'pattern = "{pattern}"', f'kind = "crash", {target}, at = "1s", duration = "0.2s"')
+        )
+
+    [doubt] = summary_of(run_with(f'target = "{role}"')).doubts
+    assert "stopped the whole cluster" in doubt
+    run = run_with(re.search(r"write (.*)\.$", doubt)[1])
+    assert len(run.recording.faults[0].targets) == 1
+    assert not summary_of(run).doubts

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.quorums import quorum_at
@@ -58,6 +59,23 @@ def missed_decision(recording: Recording) -> Iterator[str]:
             f"{names} began after consensus: the value was already chosen, and nodes return it from memory. "
             f"{advice_for_open_decision(late[0].row)}."
         )
+
+
+def role_on_every_node(run: StoredRun) -> Iterator[str]:
+    """Yield a sentence if a fault names a role, and stopped the whole cluster only because of the default placement."""
+    info = run.recording.info
+    if info.subject_kind != "pattern" or len(info.nodes) == 1 or run.experiment.system.roles:
+        return
+    for fault in Phases.of(run.recording).faults:
+        row = fault.row
+        role = row.fault.target
+        is_role = isinstance(role, str) and role in info.placement
+        if is_role and row.fault.stops_node_as and len(row.targets) == len(info.nodes):
+            yield (
+                f'By default, every node has the role {role}, so "{row.name}" stopped the whole cluster. '
+                f'To stop only one node, write target = {{ random = "{role}" }}.'
+            )
+            return
 
 
 def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:

@@ -56,6 +56,7 @@ class StoredSystem(msgspec.Struct):
     """The `[system]` table of a stored experiment."""
 
     broken: str = ""
+    roles: dict[str, Any] = {}
     """The name of the deliberate bug, if the system is a broken variant of a built-in protocol."""
 
 
