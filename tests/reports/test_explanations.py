@@ -108,3 +108,9 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
     run = run_with(re.search(r"write (.*)\.$", doubt)[1])
     assert len(run.recording.faults[0].targets) == 1
     assert not summary_of(run).doubts
+
+
+def test_a_short_outline_has_the_failover_after_each_crash(simulated):
+    crashes = [f'kind = "crash", target = "leader", at = "{at}"' for at in ("0.6s", "1.3s")]
+    outline = summary_of(simulated(experiment('pattern = "raft-election", nodes = 5', *crashes))).outline
+    assert sum("becomes leader" in line.text for line in outline.shortened(6)) == 2
