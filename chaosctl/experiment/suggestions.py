@@ -68,6 +68,8 @@ SYNONYMS = {
     "convergence-time": "replication-lag catch-up-time inconsistency-window",
     "in-doubt-time": "blocked-time blocking-time lock-time",
     "time-to-chosen": "decision-time",
+    "busy-share": "utilization",
+    "damaging-writes": "unfenced-writes",
     # Checks, broken variants, and stems of experiments.
     "single-effect": "exactly-once idempotency",
     **dict.fromkeys(

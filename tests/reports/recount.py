@@ -261,7 +261,7 @@ COUNTS = {
     "response impossible in any order of the operations": Recount.has_no_valid_order,
     # This is only an upper bound. tests/analysis/checks/isolation tests the anomalies themselves.
     "transaction involved in .*": Recount.transactions_on_shared_keys,
-    "write of a stale leader accepted": Recount.stale_writes,
+    "write from a stale leader accepted": Recount.stale_writes,
     "response with a stale leader": Recount.stale_leaders,
     "response naming a second leader for one term": Recount.second_leaders,
     "leader elected in term (.*)": lambda run, term: len(
@@ -272,7 +272,7 @@ COUNTS = {
     "log position applied with different commands": Recount.conflicting_commands,
     "committed command missing on a new leader": Recount.conflicting_commands,
     "task applied more than once": lambda run: _with_several_values((e.task, e.run) for e in run.events("finished")),
-    "task of a stale leader started": Recount.stale_tasks,
+    "task from a stale leader started": Recount.stale_tasks,
     "crashed node not detected": Recount.overlooked_crashes,
     "running node still suspected": lambda run: len(
         {node for call in run.ok("suspects")[-10:] for node in call.result}

@@ -20,7 +20,7 @@ from chaosctl.support.units import NS_PER_S
 
 
 class BusyShare:
-    """Fraction of the time in which the busiest node was receiving or sending messages: its utilization."""
+    """Utilization of the busiest node: the fraction of the time in which it was receiving or sending messages."""
 
     unit: ClassVar[str] = "share"
     better: ClassVar[Direction] = "lower"

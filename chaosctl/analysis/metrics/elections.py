@@ -37,7 +37,7 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 
 class Elections:
-    """How often a node became leader.
+    """Number of elections that a node won.
 
     Like etcd's count of leader changes, it excludes elections that no node won. `failover-time` shows their cost.
     """
@@ -157,7 +157,7 @@ class FencedWrites:
 
 
 class DamagingWrites:
-    """Writes of stale leaders that the resource accepted.
+    """Unfenced writes: those of stale leaders that the resource accepted.
 
     For example, the leader of term 4 wakes from a pause and writes to shared storage after the leader of term 5 did.
     """

@@ -91,7 +91,7 @@ class FailoverTime:
 
 
 class TasksRepeated:
-    """Additional runs of tasks, beyond the first run of each."""
+    """Duplicate executions of tasks, beyond the first execution of each."""
 
     unit: ClassVar[str] = "runs"
     better: ClassVar[Direction] = "lower"

@@ -21,7 +21,7 @@ from chaosctl.support.units import NS_PER_S
 
 
 class MistakeRate:
-    """How often per second a monitor wrongly starts to suspect a running node (1 / T_MR). Mean over all pairs.
+    """False positives of a failure detector per second (1 / T_MR). Mean over all pairs of nodes.
 
     A pair is one monitor and one node that it watches. Two false alarms in 10 s give that pair 0.2 per second. T_MR is
     the literature's name for the time between two mistakes.
@@ -42,7 +42,7 @@ class MistakeRate:
 
 
 class QueryAccuracy:
-    """Fraction of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
+    """Fraction of the time in which a failure detector trusts a running node (P_A). Mean over all pairs of nodes.
 
     A monitor that suspects a running node for 1 s out of 10 s has an accuracy of 90 %. P_A is the literature's name for
     this ratio. On average, a mistake lasts (1 - `query-accuracy`) / `mistake-rate` seconds.

@@ -148,7 +148,7 @@ class Redeliveries:
 
 
 class DuplicatesAbsorbed:
-    """Duplicate messages and steps that were detected and had no effect.
+    """Messages and steps that were deduplicated, and so had no effect.
 
     These are messages of an outbox or broker, prepares and commits, Try, Confirm and Cancel, and steps and
     compensations. Aborts of two-phase commit do not count, because nodes do not record them.
@@ -168,7 +168,7 @@ class DuplicatesAbsorbed:
 
 
 class DeadLetters:
-    """Messages that no consumer accepted, at the end of the run. `extra.ever` includes those delivered later."""
+    """Dead-lettered messages at the end of the run, which no consumer accepted. `extra.ever` includes those delivered later."""
 
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"

@@ -32,7 +32,7 @@ from chaosctl.analysis.metrics.needs import AUDITS, AnyOf
 
 
 class FracturedReads:
-    """Fraction of audits that saw a part of a transfer without another part.
+    """Fraction of balance reads (`audit`) that saw a partially committed transfer.
 
     An audit reads the balances of the accounts. It is fractured if it sees that 10 have left one account, but not that
     they have arrived in the other.
@@ -56,7 +56,7 @@ class FracturedReads:
 
 
 class DirtyReads:
-    """Fraction of audits that saw a transfer which was rolled back later."""
+    """Fraction of balance reads (`audit`) that saw a transfer which was rolled back later."""
 
     depends_on_time: ClassVar[bool] = False
     measures_damage: ClassVar[bool] = True

@@ -1,6 +1,6 @@
 """Inspects the type annotations of keys and options, and describes them in the terms of a TOML file.
 
-The messages of pydantic and msgspec speak of Python types. Ours say `must be an integer from 1, not "x"`.
+The messages of pydantic and msgspec speak of Python types. Ours say `must be an integer of at least 1, not "x"`.
 
 An *annotation* is a type as a runtime value, such as `list[int] | None`. Python has no static type for these, hence
 `Any`. *Constraints* are the metadata of a field, such as `Ge(1)`.
@@ -134,8 +134,10 @@ def _describe_member(member: Any) -> str:
 
 def _describe_bounds(constraints: Sequence[object]) -> str:
     """Describe the numeric bounds in annotated-types or msgspec metadata, such as " from 0 to 1"."""
+    has_maximum = _find_bound(constraints, "le") is not None
+    from_words = "from" if has_maximum else "of at least"
     text = ""
-    for name, preposition in (("ge", "from"), ("gt", "above"), ("le", "to"), ("lt", "below")):
+    for name, preposition in (("ge", from_words), ("gt", "above"), ("le", "to"), ("lt", "below")):
         if (bound := _find_bound(constraints, name)) is not None:
             text += f" {preposition} {bound}"
     return text

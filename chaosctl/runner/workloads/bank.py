@@ -95,7 +95,7 @@ class BankOptions(WorkloadOptions, frozen=True):
     hot: Share = 0.0
     """Fraction of transfers that contend for the same two accounts, a0 and a1."""
     audits: Share = 0.1
-    """Fraction of audits."""
+    """Fraction of operations that read the balances (`audit`)."""
     guaranteed: Share = 0.0
     """Fraction of transfers that a third account must also be able to pay. Only for `two-phase-commit`."""
     balance: int | None = None
@@ -190,7 +190,7 @@ class OrderOptions(WorkloadOptions, frozen=True):
     hot: Share = 0.0
     """Fraction of orders for i0, which is soon sold out."""
     audits: Share = 0.1
-    """Fraction of audits."""
+    """Fraction of operations that read the balances (`audit`)."""
 
     def shares(self) -> dict[str, float]:
         return {"audit": self.audits, "buy": 1 - self.audits}

@@ -120,7 +120,7 @@ class NoOperations(Workload):
 
 
 class Suspects(Workload):
-    """Clients query a monitor for the nodes that it suspects."""
+    """Clients query a failure detector for the nodes that it suspects."""
 
     operations = ("suspects",)
     read_only = frozenset({"suspects"})

@@ -120,7 +120,7 @@ class OneVoteATerm:
 
 
 class TermsGrow:
-    """The term of a node never decreases, not even after a restart.
+    """Terms are monotonic: a node's term never decreases, not even after a restart.
 
     The fencing tokens of a lease count as terms. Each role of a node has its own terms. A node may report that it
     follows a leader before it has persisted that term, and a crash may then lose it.

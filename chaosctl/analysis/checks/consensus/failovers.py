@@ -34,7 +34,7 @@ from chaosctl.faults.node_faults import Operator
 
 
 class Obedience:
-    """A worker starts no task of a leader whose epoch is lower than one it has seen.
+    """Fencing: a worker starts no task from a leader whose epoch is lower than one it has seen.
 
     An epoch is a number that increases with each new leader. A worker that has seen epoch 3 must reject tasks from
     epoch 2.
@@ -56,7 +56,7 @@ class Obedience:
                         event_evidence(highest, f"followed epoch {highest.epoch}"),
                         event_evidence(event, f"started task {event.task} of epoch {event.epoch}"),
                     )
-                    return at_least_one(finding, "task of a stale leader", "started").about("task", event.task)
+                    return at_least_one(finding, "task from a stale leader", "started").about("task", event.task)
         return passed("No worker ran a task from a stale leader.", acts=len(events))
 
 
@@ -100,7 +100,7 @@ class OneLeaderServes:
                     f" {highest.finish.node} had completed one of epoch {highest.finish.epoch}."
                 )
                 finding = violated(why, *highest.evidence(), *task.evidence())
-                return at_least_one(finding, "task of a stale leader", "completed").about("task", task.finish.task)
+                return at_least_one(finding, "task from a stale leader", "completed").about("task", task.finish.task)
         return passed("No stale leader completed a new task.", served=len(tasks))
 
 

@@ -41,7 +41,7 @@ from chaosctl.support.units import NS_PER_S
 
 
 class OneEffectiveLeader:
-    """A stale leader has no effect: no work happens in a term after work in a higher one.
+    """Stale leaders are fenced: no work happens in a term after work in a higher one.
 
     If clients only query who the leader is, the term in the responses never decreases, and each term has one leader.
     """
@@ -123,7 +123,7 @@ def _judge_writes(recording: Recording) -> CheckResult:
             stale_ns.setdefault(write.position, write.source.time)
         highest = max(highest, write, key=attrgetter("token"))
     if finding:
-        return finding.with_damage(Damage.of_cases(stale_ns.values(), "write of a stale leader", "accepted"))
+        return finding.with_damage(Damage.of_cases(stale_ns.values(), "write from a stale leader", "accepted"))
     count = len({write.position for write in writes})
     return passed("The resource accepted all writes in the order of their fencing tokens.", work=count)
 

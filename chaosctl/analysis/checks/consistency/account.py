@@ -46,7 +46,7 @@ MAX_SHOWN_LOST_ENTRIES = 5
 
 
 class AcknowledgedKept:
-    """Every acknowledged deposit and withdrawal is in the final ledger of every node."""
+    """Durability: every acknowledged deposit and withdrawal is in the final ledger of every node."""
 
     anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)
     rank = Rank.DATA
@@ -99,7 +99,7 @@ class AcknowledgedCopied:
 
 
 class StatementOrder:
-    """Every response matches the order of the final ledger: the account was linearizable."""
+    """Linearizability of the account: every response matches the order of the final ledger."""
 
     anomaly = Anomaly("incorrect response", counted_as=MISSED_WRITES, is_main=False)
     timing = Timing.END_OF_RUN

@@ -39,7 +39,7 @@ class _MinorityHasClients:
 
 
 class MinoritySilent:
-    """The minority side of a partition completes no operation that starts there.
+    """No progress without a quorum: the minority side of a partition completes no operation that starts there.
 
     Only voting members count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of
     that node. A leader may use a lease that it acquired before the partition. If no such side has clients, the check is

@@ -111,7 +111,7 @@ class AtomicCommit:
 
 
 class SingleEffect:
-    """Each participant commits a transaction at most once, even if it receives a duplicate request."""
+    """Idempotency: each participant commits a transaction at most once, even if it receives a duplicate request."""
 
     anomaly = Anomaly("effect applied twice")
     rank = Rank.DATA

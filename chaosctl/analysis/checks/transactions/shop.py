@@ -64,7 +64,7 @@ CLOCK_DRIFT_FACTOR = 1.1
 
 
 class OrdersKept:
-    """Every acknowledged order is in the final list of every storefront."""
+    """Durability: every acknowledged order is in the final list of every storefront."""
 
     anomaly = Anomaly("order lost", counted_as=MISSING_WRITES)
     rank = Rank.DATA

@@ -72,7 +72,7 @@ class EventualAtomicity:
         idle_since_ns = last_activity_ns(recording)
         oldest = min(unfinished, key=lambda transfer: idle_since_ns[transfer.gid])
         state = (
-            "has a duplicate commit"
+            "was committed twice"
             if oldest.gid in repeated_commits(recording)
             else "is neither complete nor compensated"
         )
