@@ -170,6 +170,8 @@ def test_a_restart_after_a_crash_becomes_its_duration():
             "with key-value",
         ),
         (top("seeds = 10"), "--seeds 10"),
+        (top('expect.thresholds = ["error-rate < 1%"]'), "availability > 99%"),
+        (system('pattern = "lease"; options.zzz = 1'), "chaosctl list patterns lease"),
         (system('pattern = "outbox"; idempotent = true'), "always on"),
     ],
 )

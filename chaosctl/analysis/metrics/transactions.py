@@ -168,7 +168,7 @@ class DuplicatesAbsorbed:
 
 
 class DeadLetters:
-    """Dead-lettered messages at the end of the run, which no consumer accepted. `extra.ever` includes those delivered later."""
+    """Messages in the dead-letter queue at the end of the run. `extra.ever` includes those delivered later."""
 
     unit: ClassVar[str] = "messages"
     better: ClassVar[Direction] = "lower"

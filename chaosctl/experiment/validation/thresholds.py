@@ -30,6 +30,8 @@ SELECTOR_HINT = (
     '"availability >= 90% for write on the majority side during faults".'
 )
 
+ERROR_RATES = ("error-rate", "failure-rate", "errors")
+
 RATE = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*/s\s*")
 
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}
@@ -61,6 +63,8 @@ def check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
 
 def _unknown_metric_text(scope: Scope, word: str) -> str:
     metrics, offered = scope.catalogue.dimensions_by_metric(), _offered_metrics(scope)
+    if word in ERROR_RATES:  # A mere "did you mean" would leave the bound the wrong way round.
+        return f'unknown metric "{word}". Limit its complement: for under 1 % of errors, write "availability > 99%".'
     problem = unknown_name_text("metric", word, offered)
     if any(f"-{name}-" in f"-{word}-" for name in metrics):  # Such as "majority-availability".
         return f"{problem} {SELECTOR_HINT}"

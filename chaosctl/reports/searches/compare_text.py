@@ -33,6 +33,7 @@ from chaosctl.analysis.history.files.search_documents import (
     Series,
     label_text,
 )
+from chaosctl.analysis.history.phases import MINORITY
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
@@ -287,7 +288,8 @@ def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) 
 def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
     """Yield a metric's total in its main phase.
 
-    Availability also gets a slice for each side and region, and the median latency one for each region.
+    Availability also gets a slice for each side and region, and the median latency one for each region. Downtime gets
+    one for the minority side, because its total leaves out the clients that a partition has isolated.
     """
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
     has_fault_phase = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
@@ -297,7 +299,9 @@ def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterat
         is_availability_of_side = metric == "availability" and set(metric_slice["slice"]).issubset(SIDES)
         is_of_region = all(part.startswith(REGION_PREFIX) for part in metric_slice["slice"])
         is_main_value_of_region = is_of_region and metric in ("availability", "latency-p50")
-        if metric_slice["phase"] == phase and (is_total or is_availability_of_side or is_main_value_of_region):
+        is_downtime_of_minority = metric == "downtime" and metric_slice["slice"] == [MINORITY]
+        is_main = is_total or is_availability_of_side or is_main_value_of_region or is_downtime_of_minority
+        if metric_slice["phase"] == phase and is_main:
             yield metric_slice
 
 

@@ -153,7 +153,7 @@ def _failed_handovers(recording: Recording) -> Iterator[str]:
         outcome = f'{name_nodes(nodes)} did not become leader after the command "{command}"'
         yield f"The leadership transfer at {time_text(time_ns)} failed: {outcome}."
     if more := len(handovers[MAX_REASONS:]):
-        yield f"{more} more {plural(more, 'handover')} failed."
+        yield f"{more} more {plural(more, 'leadership transfer')} failed."
 
 
 def _why_fixed(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:

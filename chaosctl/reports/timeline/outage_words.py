@@ -41,6 +41,8 @@ def longest_outage_phrase(recording: Recording) -> str:
         phases = demand_of(recording).phases
         has_majority = recording.info.has_quorum and any(side.is_majority for side in phases.sides)
         words.append("for the majority" if has_majority else "for the side that stayed available")
+    elif longest is None and outages_of_some_clients(recording):  # Or the next row would seem to contradict this one.
+        words.append("cluster-wide")
     fault = fault_behind_downtime(recording)
     if fault and (len(demand_of(recording).phases.faults) > 1 or recording.info.setup.is_stepwise):
         words.append(f"after {occurrence_name(fault, demand_of(recording).phases.faults)}")

@@ -5,6 +5,7 @@ tests write the results by hand. `as_document` turns a comparison into what `--j
 """
 
 import json
+import re
 
 import msgspec
 import pytest
@@ -395,6 +396,7 @@ def test_cap_is_one_picture():
     first_screen = render(document, ASCII, 80).splitlines()[:24]
     unserved, served = (line for line in first_screen if line.startswith("  minority side"))
     assert ("0" in unserved, "#" in unserved, "0" in served, "#" in served) == (True, False, False, True)
+    assert re.search(r"downtime, minority side +1\.5\d* s +under", render(document, ASCII, 80))
 
 
 @pytest.mark.thorough
