@@ -9,13 +9,19 @@ out at 6 s is missed at 1.002 s.
     silence number 0   1          2          3   4
 
 A slow response may have left a node before a fault stopped that node, so it does not show that the system survived the
-fault. If responses take 0.8 s to reach some clients, they keep arriving for the first 0.8 s of an outage. Such a
-*straggler* does not end a silence while all newer requests fail. If those only wait, it may still hide an outage.
+fault. If responses take 0.8 s to reach some clients, such *stragglers* keep arriving for the first 0.8 s of an outage:
+
+    fault                  ✗
+    successes        |  |     s  s   s        |  |
+    missed                   x  x  x   x  x
+
+Stragglers end no silence while all newer requests fail, provided that a fast response then shows when the outage ended.
+In any other case, they only raise the upper bound (`spans_behind_stragglers`).
 """
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -35,15 +41,26 @@ class Silence(NamedTuple):
     """None for the last silence of a run."""
 
 
+class _Stragglers(NamedTuple):
+    """The responses to requests from before a fault that arrived after it, but before any newer request succeeded."""
+
+    fault_ns: int
+    responses: list[Call]
+    """In order of arrival. At least one was already slow when the fault began."""
+    fastest_newer: Call | None
+    """The fastest success around the first newer one; None if no newer request succeeded."""
+
+
 class Silences:
     """The silences between the successes among `calls`, which must be sorted by their due time."""
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
         self._demand = demand
         self._calls = calls
-        self._successes_by_due = [call for call in calls if call.has_result]
-        self._successes_by_end = sorted(self._successes_by_due, key=attrgetter("ended_ns"))
-        successes = [call for call in self._successes_by_end if not self._is_straggler_amid_failures(call)]
+        all_successes = sorted((call for call in calls if call.has_result), key=attrgetter("ended_ns"))
+        self._stragglers = list(_stragglers_of_faults(demand, calls, all_successes))
+        ignored = {call.invoked.index for each in self._stragglers for call in self._amid_failures(each)}
+        successes = [call for call in all_successes if call.invoked.index not in ignored]
         self._successes_ns = [call.ended_ns for call in successes]
         # If a fault came before the first operation, an outage may have begun with that fault.
         earlier_faults_ns = [time_ns for time_ns in demand.fault_starts_ns if time_ns < calls[0].due_ns]
@@ -67,23 +84,16 @@ class Silences:
         return [span for number, span in enumerate(self._spans) if number not in self.with_misses]
 
     def spans_behind_stragglers(self) -> Iterator[Span]:
-        """Yield each time after a fault in which the only successes were responses that had been slow before it.
+        """Yield the times after faults in which only stragglers succeeded, so that they may hide an outage.
 
-        We skip it if the newer requests were about as slow. Responses then keep their order, so that an outage would
-        leave a silence between them anyway.
+        If all newer responses are slow too, the first of them is that much later than the recovery that it shows.
         """
-        successes = self._successes_by_end
-        for fault_ns in self._demand.fault_starts_ns:
-            first = stop = bisect_right(successes, fault_ns, key=attrgetter("ended_ns"))
-            while stop < len(successes) and successes[stop].due_ns < fault_ns:
-                stop += 1
-            older = successes[first:stop]
-            if not any(self._demand.usual_latencies.was_surely_slow_at(call, fault_ns) for call in older):
-                continue
+        for fault_ns, responses, fastest_newer in self._stragglers:
             start_ns, _ = self.span_around(fault_ns)
-            _, end_ns = self.span_around(older[-1].ended_ns)
-            newer = _due_within_and_next(self._successes_by_due, (fault_ns, end_ns))
-            if not newer or 2 * min(call.elapsed_ns for call in newer) < end_ns - fault_ns:
+            _, end_ns = self.span_around(responses[-1].ended_ns)
+            if fastest_newer and self._demand.is_affected(fastest_newer):
+                end_ns -= fastest_newer.elapsed_ns - self._demand.usual_latencies.latency_ns(fastest_newer)
+            if start_ns < end_ns:
                 yield start_ns, end_ns
 
     def span_around(self, time_ns: int) -> Span:
@@ -101,17 +111,16 @@ class Silences:
         last = bisect_left(self._successes_ns, end_ns) + reach
         return {number: self.with_misses[number] for number in range(first, last + 1) if number in self.with_misses}
 
-    def _is_straggler_amid_failures(self, success: Call) -> bool:
-        """Return whether a fault began during a slow operation, and all requests from then on failed, even the next."""
-        starts_ns = self._demand.fault_starts_ns
-        started_count = bisect_left(starts_ns, success.ended_ns)
-        if not started_count or starts_ns[started_count - 1] <= success.due_ns:
-            return False
-        if not self._demand.is_affected(success):
-            return False
-        newer = _due_within_and_next(self._calls, (starts_ns[started_count - 1], success.ended_ns))
-        is_amid_newer = bool(newer) and newer[0].due_ns < success.ended_ns < newer[-1].due_ns
-        return is_amid_newer and not any(call.has_result for call in newer)
+    def _amid_failures(self, stragglers: _Stragglers) -> list[Call]:
+        """Return the stragglers that end no silence, because every request from the fault until after them failed."""
+        fault_ns, responses, fastest_newer = stragglers
+        if fastest_newer and self._demand.is_affected(fastest_newer):
+            return []
+        newer = _due_within_and_next(self._calls, (fault_ns, responses[-1].ended_ns))
+        failed = list(takewhile(lambda call: not call.has_result, newer))
+        if not failed:
+            return []
+        return [call for call in responses if failed[0].due_ns < call.ended_ns < failed[-1].due_ns]
 
     def _is_missed(self, call: Call, expected_ns: int, number: int) -> bool:
         """Return whether an operation failed or had to wait in the silence in which its response was expected."""
@@ -127,6 +136,23 @@ class Silences:
         # operation has also waited if no request succeeded until twice its usual latency had passed.
         has_waited = expected_ns + self._demand.usual_latencies.latency_ns(call) < until_ns <= call.ended_ns
         return has_waited or self._demand.is_affected(call)
+
+
+def _stragglers_of_faults(demand: Demand, calls: Sequence[Call], successes: Sequence[Call]) -> Iterator[_Stragglers]:
+    """Yield the stragglers of each fault that has any. `successes` must be sorted by the time of their response."""
+    successes_by_due = [call for call in calls if call.has_result]
+    for fault_ns in demand.fault_starts_ns:
+        first = stop = bisect_right(successes, fault_ns, key=attrgetter("ended_ns"))
+        while stop < len(successes) and successes[stop].due_ns < fault_ns:
+            stop += 1
+        responses = list(successes[first:stop])
+        if not any(demand.usual_latencies.was_surely_slow_at(call, fault_ns) for call in responses):
+            continue
+        fastest_newer = None
+        if stop < len(successes):
+            newer = _due_within_and_next(successes_by_due, (fault_ns, successes[stop].ended_ns))
+            fastest_newer = min(newer, key=attrgetter("elapsed_ns"))
+        yield _Stragglers(fault_ns, responses, fastest_newer)
 
 
 def _due_within_and_next(calls: Sequence[Call], span: Span) -> Sequence[Call]:

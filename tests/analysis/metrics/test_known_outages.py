@@ -267,6 +267,16 @@ def test_responses_that_were_still_in_flight_do_not_hide_an_outage(length_ms, sy
 
 
 @examples
+@given(st.integers(300, 1200), st.sampled_from(["reject", "drop"]), EVEN_WRITES, st.integers(100, 900))
+def test_a_delay_of_all_responses_does_not_lengthen_an_outage(length_ms, symptom, load, delay_ms):
+    outage = Outage(1500, 1500 + length_ms, symptom)
+    requests = with_slow_responses(outage.hit(load.requests()), {"n1", "n2", "n3"}, delay_ms, until_ms=4000)
+    downtime = Measured("downtime", record(requests, [delay(SLOW_LINK_FROM_MS, 4000, delay_ms), outage.fault]))
+    assert_not_flattered(downtime, outage.seconds)
+    assert_not_exaggerated(downtime, outage.seconds + 2 / load.rate)  # Less than the shortest delay.
+
+
+@examples
 @given(st.sampled_from([{"n2"}, {"n1", "n2", "n3"}]), THREE_NODES, st.integers(100, 900))
 def test_a_harmless_crash_amid_slow_responses_is_no_outage(nodes, load, delay_ms):
     requests = with_slow_responses(load.requests(), nodes, delay_ms, until_ms=4000)
