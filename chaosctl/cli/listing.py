@@ -145,7 +145,7 @@ def _overview() -> list[str]:
 
 
 def _topic_row(topic: Topic) -> str:
-    return f"  {topic.term:<21}chaosctl {topic.command}"
+    return f"  {topic.term:<22}chaosctl {topic.command}"
 
 
 def _overview_row(kind: Kind, names: Collection[str], text: str) -> str:

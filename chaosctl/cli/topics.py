@@ -34,7 +34,7 @@ TOPICS = (
     Topic("BASE", "run orders/partition", ("base/", "orders/")),
     Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
     Topic("TCC", "run tcc/lost-try"),
-    Topic("message transaction", "run message-transaction/producer-crash"),
+    Topic("transactional message", "run message-transaction/producer-crash"),
     Topic("transactional outbox", "run outbox/resend", ("outbox/",), synonym="local message table"),
     # The duel is simulated, because it is a race of milliseconds that real processes do not repeat.
     Topic("Paxos", "run --simulate paxos/duel"),

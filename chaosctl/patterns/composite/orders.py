@@ -672,7 +672,7 @@ ORDERS = Pattern(
     key_steps={
         PlaceOk: "accepts an order locally; it is {status}",
         Reserve: "reserve a unit for order {number}",
-        Settled: "settles order {order}: it is {status}",
+        Settled: "marks order {order} as {status}",
     },
     cost_metrics={"convergence-time": "until all services agreed on an order"},
     options=OrdersOptions,

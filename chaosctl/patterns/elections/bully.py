@@ -73,6 +73,8 @@ class Coordinator(Message):
 
     term: int
 
+    caption = "announce leader, term {term}"
+
 
 class Alive(Message):
     """The coordinator's heartbeat. `round` numbers the rounds of heartbeats in its term."""

@@ -543,7 +543,7 @@ TCC = Pattern(
         Confirm: "Confirm, to each: commit the reservation",
         Cancel: "Cancel, to each: undo the Try",
         Cancelled: "releases its reservation",
-        EmptyRollback: "has nothing to release, and fences a late Try",
+        EmptyRollback: "does an empty rollback, and fences a late Try",
     },
     target_words={"coordinator": "transaction-manager", "participant": "resource-manager"},
     cost_metrics={"in-doubt-time": "with money reserved, but no row locked"},

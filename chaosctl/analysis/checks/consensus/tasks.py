@@ -67,7 +67,7 @@ class OneEffectATask:
     while a node records the result of the second.
     """
 
-    anomaly = Anomaly("effect applied twice")
+    anomaly = Anomaly("duplicate processing")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Sent("task"),)

@@ -113,7 +113,7 @@ class AtomicCommit:
 class SingleEffect:
     """Idempotency: each participant commits a transaction at most once, even if it receives a duplicate request."""
 
-    anomaly = Anomaly("effect applied twice")
+    anomaly = Anomaly("duplicate processing")
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("committed"),)

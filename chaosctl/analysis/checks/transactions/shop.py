@@ -111,7 +111,7 @@ class OrdersSettled:
 class SoldOnce:
     """No order is sold or charged twice."""
 
-    anomaly = Anomaly("effect applied twice")
+    anomaly = Anomaly("duplicate processing")
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Sent("sales"),)
