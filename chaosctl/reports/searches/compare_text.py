@@ -286,23 +286,24 @@ def _is_worth_showing(metric_slice: ComparedMetric, highlight: Collection[str]) 
 
 
 def _main_slices(metric: str, metric_slices: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
-    """Yield a metric's total in its main phase.
-
-    Availability also gets a slice for each side and region, and the median latency one for each region. Downtime gets
-    one for the minority side, because its total leaves out the clients that a partition has isolated.
-    """
+    """Yield the slices of a metric that the table shows by default, in its main phase."""
     candidates = [metric_slice for metric_slice in metric_slices if metric_slice["metric"] == metric]
     has_fault_phase = any(metric_slice["phase"] == "faults" for metric_slice in candidates)
     phase = "faults" if has_fault_phase and metric in METRICS_DURING_FAULTS else "all"
     for metric_slice in candidates:
-        is_total = not metric_slice["slice"]
-        is_availability_of_side = metric == "availability" and set(metric_slice["slice"]).issubset(SIDES)
-        is_of_region = all(part.startswith(REGION_PREFIX) for part in metric_slice["slice"])
-        is_main_value_of_region = is_of_region and metric in ("availability", "latency-p50")
-        is_downtime_of_minority = metric == "downtime" and metric_slice["slice"] == [MINORITY]
-        is_main = is_total or is_availability_of_side or is_main_value_of_region or is_downtime_of_minority
-        if metric_slice["phase"] == phase and is_main:
+        if metric_slice["phase"] == phase and _is_main_slice(metric, metric_slice["slice"]):
             yield metric_slice
+
+
+def _is_main_slice(metric: str, parts: list[str]) -> bool:
+    if not parts:  # The total.
+        return True
+    if metric == "downtime":  # Its total leaves out the clients that a partition has isolated.
+        return parts == [MINORITY]
+    if metric == "availability" and set(parts).issubset(SIDES):
+        return True
+    is_of_region = all(part.startswith(REGION_PREFIX) for part in parts)
+    return is_of_region and metric in ("availability", "latency-p50")
 
 
 # The rows.
