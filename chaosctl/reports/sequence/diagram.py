@@ -24,7 +24,7 @@ from chaosctl.support.text import plural
 ROWS = 32
 
 MAX_DECISIVE_ROWS = 18
-"""The decisive steps of a failure get up to this many rows, even if that exceeds the limit."""
+"""This many decisive steps of a failure get a row, with the messages that they handle, even beyond the limit."""
 
 FAR_CLIENT = f"{CLIENT} "
 """The name of the lifeline for the clients on the far side of a partition. All other clients share CLIENT.
@@ -124,11 +124,8 @@ class Diagram:
 
     def _rows_without_folds(self, decisive: list[int], limit: int) -> list[DiagramRow]:
         joined = self._joined_steps
-        kept: set[int] = set()
-        for position in decisive:
-            extended = kept | {position} | self._messages_handled_by(position)
-            if len(extended) <= max(limit - 1, MAX_DECISIVE_ROWS):
-                kept = extended
+        nearest = decisive[: max(limit - 1, MAX_DECISIVE_ROWS)]
+        kept = set(nearest).union(*map(self._messages_handled_by, nearest))
         if len(kept) + 1 == len(joined):  # The last step takes no more room than a row that counts it.
             kept = set(range(len(joined)))
         rows = [row for row in self._rows_at(kept) if not row.is_fold]

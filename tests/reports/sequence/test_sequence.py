@@ -52,7 +52,7 @@ FIGURES = {
         "n4 becomes leader",
         "n4>client ok",
         "The partition heals",
-        ".* discards 55",
+        ".* discards divergent entries: 55",
         "acknowledged-kept: ",
     ],
     "paxos/promise-unsynced": [
@@ -145,7 +145,7 @@ FIGURES = {
         "n5 crash",
         "n4>!n5 election",
         "n4>.*n3 answer",
-        "n4>n1,n2,n3 coordinator",
+        "n4>n1,n2,n3 announce leader",
         "n4 becomes leader",
     ],
     "leader-workers/hot-automatic": [
