@@ -147,6 +147,9 @@ def _document_of(original: _Original, plan: Plan, overrides: Sequence[str]) -> T
     if rate := _rate_to_set(plan, is_simulated=original.is_simulated):
         document.setdefault("workload", {})["rate"] = rate
     apply_overrides(document, masking.mask(list(overrides)))
+    if original.is_simulated and rate and hasattr(plan.workload.options, "canaries"):
+        # The writes just before a fault go to canary keys, so a move would change what the player has already seen.
+        apply_overrides(document, ["workload.options.canaries=0"])
     if taken := [key for key in KEYS_OF_MOVES if key in document]:
         raise BadInput(f"--set {taken[0]}: a game sets that itself. Change it in the file that the game saves.")
     document["seed"] = plan.seed

@@ -30,6 +30,7 @@ from chaosctl.runner.recording.clock import RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.subjects.deployment import Deployment, Driver
+from chaosctl.runner.workloads.canaries import FaultOutlook
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.script import Script
 from chaosctl.support import progress
@@ -88,6 +89,9 @@ class Conductor:
         self.schedule.begin()
         self.script.begin()
         self.listener.begin()
+        if not self.plan.experiment.workload.script:
+            outlook = FaultOutlook(self.clock.now_ns, self.schedule.next_change_ns, self.members.is_any_starting)
+            self.plan.workload.canaries.outlook = outlook
         self.clients.start_load()
         await self.driver.run()
         self._end_faults()

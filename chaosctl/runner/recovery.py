@@ -31,7 +31,7 @@ from chaosctl.analysis.history.event_types.runner import (
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.health import MIN_RESPONSES, Health
 from chaosctl.runner.prober import PARALLEL_PROBES, Prober, backoff
-from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.recording.clock import POLL_NS, RunClock
 from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.routes import Route
 from chaosctl.runner.workloads.clients import Clients
@@ -220,7 +220,8 @@ class Recovery:
                 continue
             self.clients.send_probe(operation, node)
             await self.clock.wait_while(
-                lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns
+                lambda: self.clients.pending_probes >= PARALLEL_PROBES and self.clock.now_ns() < deadline_ns,
+                poll_ns=POLL_NS // 10,
             )
         await self.clients.finish_probes()
 

@@ -2,6 +2,7 @@
 
 - `workload`: the base class. Start here. Most other modules define one workload, or a family of them.
 - `clients`: sends the operations when they are due, through the clients of a `client_pool`.
+- `canaries`: chooses the keys that nobody overwrites, so that a lost write stays visible.
 - `operation_log`: decides from a reply whether the operation happened, and writes it to the history.
 """
 

@@ -5,19 +5,15 @@
     write      [3, 8]          the same
     cas        [3, [8, 9]]     the same, or a failure unless key 3 holds 8
 
-A write that a crash has lost shows only if a client reads the key before the next write. So a run that injects one
-fault after another (services/deployment/steps.py) protects some keys. With the keys 0 to 3:
-
-- `last_writes` writes the keys 3, 2, 1 and 0 just before the crash.
-- `set_data_aside` then replaces the keys 2 and 3 with 4 and 5, so that no client overwrites them.
-- `read_back` reads the keys 2 and 3 through every node, once the system answers again.
+A lost write shows only if a client reads its key before the next write. So the writes around a fault go to further
+keys, which nobody overwrites (`canaries.py`).
 """
 
-from collections.abc import Sequence
-from itertools import count, cycle, islice
+from itertools import count
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.runner.workloads.canaries import DEFAULT_LIMIT, Canaries, CanaryLimit
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -34,12 +30,6 @@ from chaosctl.runner.workloads.workload import (
 CAS_RACE_SHARE = 0.5
 """The share of races that consist of compare-and-sets. A race is a group of operations sent at the same moment."""
 
-SHARE_OF_OLD_READS = 0.25
-"""The share of reads that go to keys which were set aside, and not yet read back.
-
-If only the final reads looked at these keys, we could not tell which fault has lost a write.
-"""
-
 
 class KeyValueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations are writes."""
@@ -47,7 +37,10 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     exclusive_shares = ("reads", "cas")
 
     keys: Count = 5
-    """Number of keys."""
+    """Number of keys that clients compete for."""
+    canaries: CanaryLimit = DEFAULT_LIMIT
+    """The most *canary keys* that clients read back. The writes just before and after a fault go to such extra keys,
+    which nobody overwrites, so that a loss stays visible. With 0, all writes go to `keys`."""
     reads: Share = 0.5
     """Fraction of reads."""
     cas: Share = 0.0
@@ -76,6 +69,7 @@ class KeyValueWorkload(Workload):
     read_only = frozenset({"read"})
     swarm: ClassVar = {
         "workload.options.keys": [1, 2, 5],
+        "workload.options.canaries": [0, DEFAULT_LIMIT],  # With many faults, they leave few writes to conflict.
         "workload.options.reads": [0.3, 0.7, 0.97],
         "workload.options.writes_first": [True],  # A seed may have only ten operations, and a storm fails most of them.
     }
@@ -87,12 +81,24 @@ class KeyValueWorkload(Workload):
         self._awaits_first_write = self.options.writes_first and self.options.reads < 1
         self._current_key = -1  # The key of the last operation. At first it is none of the keys.
         self._operations_left_on_key = 0
-        self._keys = list(range(self.options.keys))  # The keys in use.
-        self._keys_set_aside: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
-        self._read_back_count = 0  # How many of `_keys_set_aside` were read back.
+        self._keys = list(range(self.options.keys))
+        self._scripted_keys: list[Key] = []
+        self.canaries = Canaries(self.options.canaries, new_key=count(self.options.keys).__next__)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a read, a write of a new value, or a cas from the value that was last seen."""
+        operation = self._on_files_keys(random)
+        key, value = operation.value
+        match operation.f:
+            case "read":
+                canary = self.canaries.key_for_read()
+            case "write":
+                canary = self.canaries.key_for_write()
+            case _:
+                canary = None
+        return Invocation(operation.f, [key if canary is None else canary, value])
+
+    def _on_files_keys(self, random: Random) -> Invocation:
         if not self._operations_left_on_key:
             self._current_key = self._next_key(random)
             self._operations_left_on_key = self.options.in_a_row
@@ -102,9 +108,6 @@ class KeyValueWorkload(Workload):
         if self._awaits_first_write:
             return Invocation("write", [key, next(self._next_value)])
         roll = random.random()
-        unread_keys = self._keys_set_aside[self._read_back_count :]
-        if unread_keys and roll < SHARE_OF_OLD_READS * self.options.reads:
-            return Invocation("read", [random.choice(unread_keys), None])
         if roll < self.options.reads:
             return Invocation("read", [key, None])
         value = next(self._next_value)
@@ -118,39 +121,23 @@ class KeyValueWorkload(Workload):
         old_value = self._last_seen[key]
         if self.options.cas and old_value is not None and random.random() < CAS_RACE_SHARE:
             return [Invocation("cas", [key, [old_value, next(self._next_value)]]) for _ in range(count)]
-        # The base class calls `next` once for each operation. Make all those calls use this key.
         self._current_key = key
         self._operations_left_on_key = count
-        return super().race(count, random)
+        return [self._on_files_keys(random) for _ in range(count)]
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
-        """Return writes to send just before a crash. They begin with the keys that `set_data_aside` will protect."""
-        keys = islice(cycle(reversed(self._keys)), count)
+        """Return writes to canary keys, or to the file's keys if there are no canaries."""
+        keys = self.canaries.keys_for_last_writes(count) or random.choices(self._keys, k=count)
         return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
-    def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
-        """Take some keys out of use, so that no later write hides a loss in them. New keys take their places.
-
-        This applies to the second half of the keys, and to every key in `writes`. The other keys stay in use, to test
-        that the system handles new writes to data that it has recovered.
-        """
-        written = {key for write in writes for key in self.keys_of(write)}
-        for slot, key in enumerate(self._keys):
-            if slot >= len(self._keys) // 2 or key in written:
-                new_key = len(self._keys) + len(self._keys_set_aside)  # The lowest number that was never a key.
-                self._keys_set_aside.append(key)
-                self._keys[slot] = new_key
-                self._last_seen[new_key] = None
-        self._operations_left_on_key = 0
+    def writes_to_one_side(self, count: int, random: Random) -> list[Invocation]:
+        keys = (self._keys[-1 - number % len(self._keys)] for number in range(count))
+        return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
     def read_back(self) -> list[Invocation]:
-        """Return a read of each key that was newly set aside, through every node."""
-        keys = self._keys_set_aside[self._read_back_count :]
-        self._read_back_count = len(self._keys_set_aside)
+        """Return a read of each canary key that was newly written, through every node."""
+        keys = self.canaries.take_unread() if self.options.canaries else self._keys
         return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
-
-    def read_all_back(self) -> None:
-        self._read_back_count = 0
 
     def keys_of(self, invocation: Invocation) -> list[Key]:
         return [invocation.value[0]]
@@ -158,7 +145,7 @@ class KeyValueWorkload(Workload):
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
         if kind == "read":
             return Invocation("read", [key, None])
-        if key in self._keys_set_aside:
+        if key in self.canaries:
             return None
         if kind == "write":
             return Invocation("write", [key, next(self._next_value)])
@@ -178,6 +165,7 @@ class KeyValueWorkload(Workload):
             case "read", int() | str():
                 return Invocation(f, [value, None])
             case ("write", [int() | str(), _]) | ("cas", [int() | str(), [_, _]]):
+                self._scripted_keys.append(value[0])
                 return Invocation(f, value)
         expected_value = {"read": "a key", "write": "[key, value]", "cas": "[key, [from, to]]"}
         raise ValueError(f"a {f} takes {expected_value[f]}")
@@ -208,6 +196,7 @@ class KeyValueWorkload(Workload):
         else:
             _old, new = value
             self._last_seen[key] = new
+        self.canaries.saw_acknowledged(key)
         return Outcome("ok", [key, value])
 
     def outcome_of_missing_key(self, invocation: Invocation) -> Outcome:
@@ -217,7 +206,7 @@ class KeyValueWorkload(Workload):
         return Outcome("ok", [key, None])
 
     def final(self) -> list[Invocation]:
-        keys = sorted([*self._keys, *self._keys_set_aside])
+        keys = dict.fromkeys([*self._keys, *self._scripted_keys, *self.canaries.for_final_reads()])
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
     def _next_key(self, random: Random) -> int:

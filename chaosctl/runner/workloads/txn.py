@@ -5,15 +5,18 @@ filled in: `[["append", 3, 2], ["r", 3, null]]` may become `[["append", 3, 2], [
 
 The writes of a key have the values 1, 2, 3 and so on. No value is written to a key twice, so a read identifies the
 write that it saw. From that the checks derive which transaction depends on which. After `writes_per_key` writes, a new
-key takes the place of the old one, which keeps lists short.
+key takes the place of the old one, which keeps lists short. The writes around a fault go to further keys,
+which nobody overwrites (`canaries.py`).
 
 K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), section 7.
 """
 
 from collections import Counter
+from itertools import count
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.runner.workloads.canaries import DEFAULT_LIMIT, Canaries, CanaryLimit
 from chaosctl.runner.workloads.workload import (
     CONDITION_FAILED,
     Body,
@@ -36,6 +39,9 @@ class TxnOptions(WorkloadOptions, frozen=True):
 
     keys: Count = 5
     """Number of keys in use at a time."""
+    canaries: CanaryLimit = DEFAULT_LIMIT
+    """The most *canary keys* that clients read back. The writes just before and after a fault go to such extra keys,
+    which nobody overwrites, so that a loss stays visible. With 0, all writes go to `keys`."""
     writes_per_key: Count = 16
     """Writes after which a new key replaces this one."""
     longest: Count = 4
@@ -51,16 +57,36 @@ class _Transactions(Workload):
     options: TxnOptions
     operations = ("txn",)
     refusals: ClassVar[Refusals] = {"txn": CONDITION_FAILED}
+    swarm: ClassVar = {"workload.options.canaries": [0, DEFAULT_LIMIT]}
     write_name: ClassVar[str]
 
     def __post_init__(self) -> None:
         self._keys: list[Key] = list(range(self.options.keys))
-        self._next_unused_key = self.options.keys
+        self._unused_keys = count(self.options.keys)
         self._write_counts: Counter[Key] = Counter()
+        self._scripted_keys: list[Key] = []
+        self.canaries = Canaries(self.options.canaries, new_key=self._unused_keys.__next__)
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        length = random.randint(1, self.options.longest)
-        return Invocation("txn", [self._random_micro_operation(random) for _ in range(length)])
+        return self._random_transaction(random, uses_canaries=True)
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        return [self._random_transaction(random, uses_canaries=False) for _ in range(count)]
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        """Return transactions that each end with a write to a canary key."""
+        transactions = self.race(count, random)
+        for transaction, key in zip(transactions, self.canaries.keys_for_last_writes(count), strict=False):
+            transaction.value.append(self._write(key))
+        return transactions
+
+    def writes_to_one_side(self, count: int, random: Random) -> list[Invocation]:
+        return self.race(count, random)
+
+    def read_back(self) -> list[Invocation]:
+        """Return a transaction that reads the canary keys which were newly written, through every node."""
+        reads = [["r", key, None] for key in self.canaries.take_unread()]
+        return [Invocation("txn", reads, node=node) for node in self.nodes if reads]
 
     def small_script(self) -> list[Invocation]:
         """Return five transactions on two keys.
@@ -87,7 +113,9 @@ class _Transactions(Workload):
         parts = [self._parse_micro_operation(part) for part in value] if isinstance(value, list) else []
         if not parts or None in parts:
             raise ValueError(f'a {f} takes [["r", key], ["{self.write_name}", key, value], ...]')
-        return Invocation(f, parts)
+        transaction = Invocation(f, parts)
+        self._scripted_keys += self.objects_written(transaction)
+        return transaction
 
     def script_value(self, f: str, value: Any) -> Any:
         """Return the transaction without the values of its reads."""
@@ -105,11 +133,14 @@ class _Transactions(Workload):
             )
         for sent, answered in zip(invocation.value, answer, strict=True):
             self._check_micro_operation(sent, answered)
+        for key in self.objects_written(invocation):
+            self.canaries.saw_acknowledged(key)
         return Outcome("ok", answer)
 
     def final(self) -> list[Invocation]:
-        """Return a transaction that reads the keys in use, through every node."""
-        reads = [["r", key, None] for key in self._keys]
+        """Return a transaction that reads the keys in use and the canary keys, through every node."""
+        keys = dict.fromkeys([*self._keys, *self._scripted_keys, *self.canaries.for_final_reads()])
+        reads = [["r", key, None] for key in keys]
         return [Invocation("txn", reads, node=node, final=True) for node in self.nodes]
 
     def kind_of(self, invocation: Invocation) -> str:
@@ -125,7 +156,9 @@ class _Transactions(Workload):
         return written or [key for _f, key, _value in invocation.value]
 
     def probe_key(self, kind: str, key: Key) -> Invocation | None:
-        return Invocation("txn", [self._write(key) if kind == "txn" else ["r", key, None]])
+        if kind != "txn":
+            return Invocation("txn", [["r", key, None]])
+        return None if key in self.canaries else Invocation("txn", [self._write(key)])
 
     def _check_micro_operation(self, sent: MicroOperation, answered: MicroOperation) -> None:
         """Raise ValueError unless the answer repeats a write, or fills in a read."""
@@ -138,17 +171,25 @@ class _Transactions(Workload):
         if is_read and self.write_name == "append" and not isinstance(reply_value, list | None):
             raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
 
-    def _random_micro_operation(self, random: Random) -> MicroOperation:
-        """Return a read or a write of a key in use."""
+    def _random_transaction(self, random: Random, *, uses_canaries: bool) -> Invocation:
+        length = random.randint(1, self.options.longest)
+        parts = [self._random_micro_operation(random, uses_canaries=uses_canaries) for _ in range(length)]
+        return Invocation("txn", parts)
+
+    def _random_micro_operation(self, random: Random, *, uses_canaries: bool) -> MicroOperation:
+        """Return a read or a write of a key in use, or of a canary key."""
         key = self._keys[random.randrange(len(self._keys))]
-        return ["r", key, None] if random.random() < self.options.reads else self._write(key)
+        is_read = random.random() < self.options.reads
+        if uses_canaries:
+            canary = self.canaries.key_for_read() if is_read else self.canaries.key_for_write()
+            key = key if canary is None else canary
+        return ["r", key, None] if is_read else self._write(key)
 
     def _write(self, key: Key) -> MicroOperation:
         """Return a write of a new value. After a key's last write, a new key takes its slot."""
         self._write_counts[key] += 1
         if self._write_counts[key] == self.options.writes_per_key and key in self._keys:
-            self._keys[self._keys.index(key)] = self._next_unused_key
-            self._next_unused_key += 1
+            self._keys[self._keys.index(key)] = next(self._unused_keys)
         return [self.write_name, key, self._write_counts[key]]
 
     def _parse_micro_operation(self, part: Any) -> MicroOperation | None:

@@ -11,15 +11,15 @@ Timing, timeouts and recording are left to `clients.py`. For example, in `key-va
 The *load* is the operations that `next` chooses. It ends with the grace period, and `final` gives the final reads.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from itertools import cycle, zip_longest
+from dataclasses import dataclass, field
+from itertools import count, cycle, zip_longest
 from random import Random
 from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
 
 from chaosctl.node.messages import TimerSetting
+from chaosctl.runner.workloads.canaries import Canaries
 
 SCENARIO = "run of the scenario"
 """The name of the operation that runs the user's test, `workload.scenario`, once.
@@ -152,6 +152,8 @@ class Workload:
     """The nodes that serve clients."""
     placement: dict[str, tuple[str, ...]]
     """The nodes of each role."""
+    canaries: Canaries = field(init=False, default_factory=lambda: Canaries(0, count().__next__))
+    """The keys that nobody overwrites. Only a workload whose writes replace each other needs any."""
 
     Options: ClassVar[type[WorkloadOptions]] = WorkloadOptions
     operations: ClassVar[tuple[str, ...]]
@@ -261,7 +263,7 @@ class Workload:
     # A stepwise run tests the system around each fault (services/deployment/step_load.py). In addition to the load,
     # it uses the following members in this order:
     #
-    #     race --> set is_holding --> last_writes --> the fault --> set_data_aside --> read_back --> clear is_holding
+    #     race --> set is_holding --> last_writes --> the fault --> read_back --> clear is_holding
 
     held_back: ClassVar[frozenset[str]] = frozenset()
     """Operations that `next` must not choose while `is_holding`, such as a release or a dequeue."""
@@ -277,18 +279,13 @@ class Workload:
         """Return about `count` operations to send just before a crash."""
         return self.race(count, random)
 
-    def set_data_aside(self, writes: Sequence[Invocation] = ()) -> None:
-        """Stop writing to some of the data, so that later writes cannot overwrite the damage from a fault.
-
-        The data that is set aside always includes what `writes` have written.
-        """
+    def writes_to_one_side(self, count: int, random: Random) -> list[Invocation]:
+        """Return the operations of `workload.partition_writes`, which should conflict with those of the other side."""
+        return self.last_writes(count, random)
 
     def read_back(self) -> list[Invocation]:
         """Return the operations that read the state after a fault. By default, these are the final reads."""
         return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.read_only]
-
-    def read_all_back(self) -> None:
-        """Make the next `read_back` read all data. Some workloads otherwise skip what they have read back before."""
 
     # Optional hooks.
 

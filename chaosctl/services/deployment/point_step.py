@@ -43,16 +43,6 @@ BUSY_NS = 150 * NS_PER_MS
 MAX_ROUND_NS = 50 * NS_PER_MS
 """How long a round of writes waits for its answers."""
 
-FIRST_KEYS_NS = 30 * NS_PER_MS
-"""How long clients write to their first set of keys while they wait for a point.
-
-They then move on to new keys, and use each set for longer than the last. The crash thus finds data of every age that no
-later write has overwritten, and a long wait still uses few keys.
-"""
-
-KEYS_GROWTH = 1.5
-"""Each set of keys is used this many times as long as the one before."""
-
 
 class _ChainedCrash(NamedTuple):
     """A crash of a chain, with the action or the clean stop that it interrupts, if any."""
@@ -162,14 +152,8 @@ class PointStep:
         self._journal.activity.wait_for(f'the point "{crash.file_point}"', timeout_ns)
         if is_restarting:
             await self._clock.wait_while(lambda: self._members.is_any_starting() and not is_over())
-        deadline_ns = self._clock.now_ns()
         if not crash.file_point.startswith(RECOVERY):  # A point of the recovery has come by now, or never will.
-            deadline_ns += timeout_ns
-        keys_ns = FIRST_KEYS_NS
-        while not is_over() and (left_ns := deadline_ns - self._clock.now_ns()) > 0:
-            await self._write_for(min(keys_ns, left_ns), until=is_over)
-            self._workload.set_data_aside()
-            keys_ns = round(keys_ns * KEYS_GROWTH)
+            await self._write_for(timeout_ns, until=is_over)
 
     async def _stop(self, crash: Crash, stop: FaultTable | None, last_crash: PlannedFault | None) -> PlannedFault:
         """Apply `crash`, which is a clean stop itself, or has its point within `stop`. Return when the node is down."""

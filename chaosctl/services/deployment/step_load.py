@@ -136,14 +136,13 @@ class StepLoad:
                 await self._clients.finish_probes()
 
     async def write_during_action(self, planned: PlannedFault) -> None:
-        """Send writes while an action lasts, and keep some of each round from being overwritten.
+        """Send rounds of writes while an action lasts.
 
         An action may take a millisecond or a minute, so the first round comes at once, and the pauses double.
         """
         pause_ns = POLL_NS
         while planned.active_count:
             self._send_last_writes()
-            self._workload.set_data_aside()
             await self._clock.wait_while(lambda: self._clients.pending_probes > 0 and bool(planned.active_count))
             await self._clock.wait_while(lambda: bool(planned.active_count), timeout_ns=pause_ns)
             pause_ns *= 2
@@ -156,10 +155,8 @@ class StepLoad:
         self._clients.open_loop.is_paused = True
         await self._clients.finish_earlier_operations()
         if ends_with_write and not self._workload.exclusive:  # A lock is held already.
-            writes = self._workload.last_writes(1, self._random)
-            self._send_probes(writes, self._workload.nodes, to_any_node=True)
+            self._send_probes(self._workload.last_writes(1, self._random), self._workload.nodes, to_any_node=True)
             await self._clients.finish_probes()
-            self._workload.set_data_aside(writes)
         await self._clock.sleep(SETTLE_NS)
 
     def resume(self) -> None:
@@ -172,8 +169,6 @@ class StepLoad:
         for write, node in writes:
             for read in self._workload.reads_of(write):
                 self._clients.send_probe(read, node, to_any_node=True)
-        # Protect every key that was written, because a broken system may have acknowledged only one of the writes.
-        self._workload.set_data_aside([write for write, _node in writes])
         self.resume()  # In a workload without keys, the load does the reading.
         await self._clock.sleep(length_ns // 2)
 
