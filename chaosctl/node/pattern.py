@@ -157,6 +157,13 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         """Return why no node can replace a failed leader by itself in this configuration, or "" if a node can."""
         return ""
 
+    def why_writes_may_be_lost(self) -> str:
+        """Return a sentence if these options are known to lose acknowledged writes, although no disk loses any.
+
+        A report explains a loss with it. The run still fails, unless its file accepts the loss.
+        """
+        return ""
+
     def extra_recovery_s(self) -> float:
         """Return by how many seconds options such as `tries` may prolong a recovery.
 

@@ -18,7 +18,7 @@ SPLIT_BRAIN = (
                 new="if is_superseded or not self.is_quorum(set(self.reports)):",
             ),
         ),
-        check="acknowledged-kept",
+        check="durability",
         schedule="split-brain/bridge-refuses",
         # Two failovers must overlap.
         overrides=("system.options.gather='100ms'", "workload.rate=120"),
@@ -34,7 +34,7 @@ SPLIT_BRAIN = (
                 new="return bool(members)",
             ),
         ),
-        check="acknowledged-kept",
+        check="durability",
         schedule="split-brain/bridge-refuses",
     ),
 )

@@ -77,6 +77,7 @@ class Check(Protocol):
     - `timing` says what the check must know about time (see `Timing`).
     - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final
       reads, so it then reports that it could decide the check only in part.
+    - `holds_despite_loss = True` says that a lost write cannot violate it, so an accepted loss never excuses it.
     """
 
     needs: ClassVar[tuple[Need, ...]]

@@ -19,14 +19,12 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import ClassVar, NamedTuple
 
-from msgspec.structs import replace
-
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.deliveries import acknowledged_messages, lost_messages
 from chaosctl.analysis.history.effects import final_reading, final_traces
 from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import ALL
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.stock_levels import had_level, stock_levels
 from chaosctl.analysis.history.visibility import COMPARE_BY_WORKLOAD, visibility_of
 from chaosctl.analysis.metrics.metric import (
@@ -56,7 +54,7 @@ class LostWrites:
     then 2, and both are acknowledged. A read that begins afterwards and returns 1 is *stale*, and *misses* the write of
     2. A write to a register is lost in any of these cases:
 
-    - A node's last final read misses it. If another node has the write, that read must have come at least 1 s after it.
+    - A node's last final read misses it.
     - Every node misses it after a crash, and no read returns it again.
     - Its node reports the event `discarded` for it, and no final read returns it.
 
@@ -69,14 +67,21 @@ class LostWrites:
 
     B is evaluated in the same way, so one key can lose many writes.
 
+    A write that may still arrive is not lost. That applies if another node has the write, or if the system works in the
+    background, until the system has had its settle time (by default 1 s) after the write and after the last fault.
+
     If the system has exactly one leader during the final reads, a write that the leader's final read shows is not lost.
     If another node lacks that write, reports call it *missing on* that node, and its check still fails. With several
     leaders or none, no replica is authoritative, so one final read that misses a write makes it lost.
 
-    The count is a lower bound if a node responded to no final read, if a counter is wrong, or if a value that reads had
-    missed was later overwritten. Use a set to see every loss.
+    Clients see the loss of a register's value only if they read it before it is overwritten. So the count may be a
+    lower bound, and `extra.at_most` then gives the upper bound. That includes each write that reads missed and never
+    returned, and each unread write next to a lost one, up to the nearest writes that are known to have survived. A
+    threshold between the two bounds is `unknown`. There is no upper bound if a node responded to no final read, or if a
+    counter is wrong. Use a set to see every loss.
 
-    The threshold `lost-writes == 0` tests a recovery point objective (RPO) of zero.
+    Any loss fails the check `durability`, unless a threshold such as `lost-writes <= 25` accepts it. That threshold
+    tests a recovery point objective (RPO).
 
     A lost write counts in the phase in which it was acknowledged. A counter does not show which writes it lacks, so its
     losses count only for the whole run.
@@ -95,9 +100,15 @@ class LostWrites:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no final read was answered."""
-        lost, samples, is_lower_bound, unidentified = lost_writes(observed.recording)
-        values = counts_by_phase(observed, [write.time_ns for write in lost], samples, is_lower_bound=is_lower_bound)
-        return [replace(value, value=len(lost) + unidentified) if value.phase == ALL else value for value in values]
+        losses = lost_writes(observed.recording)
+        times_ns = [write.time_ns for write in losses.writes]
+        values = counts_by_phase(observed, times_ns, losses.samples, is_lower_bound=losses.perhaps_count != 0)
+        for value in values:
+            if value.phase == ALL:
+                value.value = losses.lost_count
+                if losses.perhaps_count:
+                    value.extra["at_most"] = losses.lost_count + losses.perhaps_count
+        return values
 
 
 class StaleReads:
@@ -231,11 +242,18 @@ class Losses(NamedTuple):
     writes: list[LostWrite]
     samples: int
     """How many writes could have been lost. 0 means that the run cannot show whether any write was lost."""
-    is_lower_bound: bool = False
+    perhaps_count: int | None = 0
+    """How many more writes may be lost, or None if the run gives no upper bound."""
     unidentified: int = 0
     """The number of further lost writes. The run does not show which ones they are."""
 
+    @property
+    def lost_count(self) -> int:
+        """How many writes are certainly lost."""
+        return len(self.writes) + self.unidentified
 
+
+@cached_per_recording
 def lost_writes(recording: Recording) -> Losses:
     """Return what the metric `lost-writes` counts."""
     reading = final_reading(recording)
@@ -267,14 +285,16 @@ def _lost_effects(recording: Recording, *, is_conclusive: bool) -> Losses:
 def _lost_values(recording: Recording) -> Losses:
     """Return the writes that a store's reads show to be lost."""
     visibility = visibility_of(recording)
-    if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
+    acknowledged = [write for write in visibility.writes if write.call.outcome == "ok"]
+    keys_read_back = {read.key for read in visibility.reads if read.call.invoked.final}
+    if not visibility.lost and not any(write.key in keys_read_back for write in acknowledged):
         return Losses([], samples=0)
-    samples = sum(write.call.outcome == "ok" for write in visibility.writes)
+    perhaps_count = len(visibility.perhaps_lost) if visibility.has_upper_bound else None
     # The reads of a counter, for example, show how many writes are lost, but not which ones.
     if visibility.is_guess:
-        return Losses([], samples, is_lower_bound=not visibility.is_exact, unidentified=len(visibility.lost))
+        return Losses([], len(acknowledged), perhaps_count, unidentified=len(visibility.lost))
     lost = [LostWrite(write.call.ended_ns, write.call.invoked.index) for write in visibility.lost]
-    return Losses(lost, samples, is_lower_bound=not visibility.is_exact)
+    return Losses(lost, len(acknowledged), perhaps_count)
 
 
 # Stale reads.

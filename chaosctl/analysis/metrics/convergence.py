@@ -48,6 +48,7 @@ class ConvergenceTime:
 
     - A store that is checked for linearizability gets exactly 0, if no read missed a write and it reports no versions.
     - Without versions, the bounds follow a write from the grace period only until the load ends, or its last miss.
+    - Without versions, a write to a canary key has arrived when the next write to another key has, unless it is missed.
     - A transfer is timed from its first commit to its last. Duplicates do not count.
     - A commit that a disk has lost is timed from the crash until the node commits it again.
     - An order is timed until it is settled, and damaged data until it is repaired.
@@ -113,8 +114,11 @@ def _write_lags(observed: Observed) -> list[_WriteLag]:
     never_arrived = missed_by_final_reads(visibility.reads)
     may_lag = bool(last_misses or agreements) or observed.recording.info.contract.allows_stale_reads
 
+    canary_keys = set(observed.recording.info.load.canary_keys)
+    next_arrival_ns = END_OF_TIME  # That of the next write to another key.
+
     lags = []
-    for write in visibility.writes:
+    for write in reversed(visibility.writes):
         if write.call.outcome != "ok":
             continue
         acknowledged_ns = write.call.ended_ns
@@ -125,6 +129,10 @@ def _write_lags(observed: Observed) -> list[_WriteLag]:
         elif may_lag:
             read_ns = _read_everywhere_ns(write, misses, reads_by_key[write.key])
             arrived_ns = min(read_ns, _next_agreement_ns(agreements.get(write.key, []), missed_ns))
+            if write.key not in canary_keys:
+                next_arrival_ns = arrived_ns
+            elif not agreements:  # Clients hardly read a canary key, so the next write stands for it.
+                arrived_ns = min(arrived_ns, max(missed_ns, next_arrival_ns))
             # Only the final reads follow the last writes, and that says nothing about the system's speed.
             if acknowledged_ns > observed.phases.duration_ns and not agreements:
                 arrived_ns = min(arrived_ns, max(missed_ns, observed.phases.end_ns))

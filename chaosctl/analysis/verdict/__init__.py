@@ -4,6 +4,7 @@ Start reading at `decide`, which uses the other modules:
 
 - `result`: the four results that a check can report.
 - `checking`: runs the checks.
+- `accepted_losses`: whether the file accepts the lost writes, and which checks then do not apply.
 - `liveness`: whether the system had enough time for something that has not happened yet.
 - `blame`: after which fault the damage appeared in a service.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.

@@ -15,15 +15,12 @@ from chaosctl.analysis.checks.invariants import InvariantCheck
 from chaosctl.analysis.checks.linearizability.models import Model
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.verdict.advice import NotApplicable, not_applicable
-from chaosctl.analysis.verdict.blame import damage_seen_ns, with_blamed_fault
+from chaosctl.analysis.verdict.blame import with_blamed_fault
 from chaosctl.analysis.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.experiment.model import ExpectTable
-from chaosctl.experiment.promises import why_loss_is_allowed
-from chaosctl.faults.node_faults import Crash
 from chaosctl.support import garbage_collector, progress
-from chaosctl.support.units import END_OF_TIME
 from chaosctl.support.user_code import is_user_file
 
 
@@ -83,24 +80,7 @@ def _interpreted_result(
         return result.with_removal_advice(is_removable=is_removable)
     # If the check misses something that may still happen, it fails only if the system had enough time.
     result = decide_overdue(result, recording)
-    return with_blamed_fault(_doubt_failure_after_allowed_loss(result, recording), recording)
-
-
-def _doubt_failure_after_allowed_loss(result: CheckResult, recording: Recording) -> CheckResult:
-    """Return a failure as unknown if it showed only after a stop at which a promise lets the clients' data be lost."""
-    promises = recording.info.contract.promises
-    is_about_data = result.rank is not Rank.PROGRESS and recording.info.load.has_clients
-    if not (promises and is_about_data and result.result is Verdict.FAIL):
-        return result
-    seen_ns = damage_seen_ns(result, recording) or END_OF_TIME
-    for row in recording.faults:
-        if not (isinstance(row.fault, Crash) and row.is_crash_start and row.time < seen_ns):
-            continue
-        if why := why_loss_is_allowed(row.fault.stop_kind, promises):
-            doubt = untested(f'The fault "{row.name}" may lose data, because {why}.', Evidence(result.why))
-            doubt = doubt.with_advice("To check the data, remove that fault or the promise.")
-            return replace(doubt, rank=result.rank, anomaly=result.anomaly)
-    return result
+    return with_blamed_fault(result, recording)
 
 
 def _doubt_pass_if_disturbed(result: CheckResult, recording: Recording) -> CheckResult:

@@ -624,7 +624,7 @@ class OrdersOptions(Options, frozen=True):
 class AcknowledgesFirst(Storefront):
     """Acknowledges an order before it is on disk. A crash in between loses the order."""
 
-    violates = "orders-kept"
+    violates = "durability"
 
     async def on_place(self, place: Place) -> None:
         await self.reply(place, PlaceOk(status="pending"))
@@ -665,7 +665,7 @@ ORDERS = Pattern(
     summary="A shop of independent services that are eventually consistent (BASE)",
     roles=AlwaysResponding({"storefront": Storefront, "stock": Stock, "till": Till}),
     workloads=("shop",),
-    checks=("orders-kept", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
+    checks=("durability", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
     tolerates=CRASH_RECOVERY,
     swarm={"system.options.units": [8, 30], "system.options.expiry": ["150ms", "300ms"]},
     work_fields=("number", "order"),

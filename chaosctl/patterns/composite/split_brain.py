@@ -543,6 +543,12 @@ class SplitBrainOptions(BullyOptions, frozen=True):
     gather: Pause = 0.04
     """How long a new leader waits for the account entries of the other nodes."""
 
+    def why_writes_may_be_lost(self) -> str:
+        """Return why a partition loses entries, if both sides may serve."""
+        if self.uses_quorum():
+            return ""
+        return "Without a quorum, both sides of a partition accept writes, and those of one side are discarded."
+
 
 def money_paid_out(played: Played) -> Iterator[CardLine]:
     """Yield what the clients were paid, beside what the account has ever had."""
@@ -559,7 +565,7 @@ SPLIT_BRAIN = Pattern(
     roles_on_every_node=("member", "account"),
     workloads=("account",),
     checks=(
-        "acknowledged-kept",
+        "durability",
         "acknowledged-copied",
         "statement-order",
         "never-overdrawn",

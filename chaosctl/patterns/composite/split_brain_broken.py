@@ -8,7 +8,7 @@ from chaosctl.patterns.composite.split_brain import Account, Append, Have
 class AnswersFirst(Account):
     """Acknowledges an account entry when only its local replica has it. After a partition, the entry is lost."""
 
-    violates = "acknowledged-kept"
+    violates = "durability"
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:  # noqa: ARG002 (the bug)
         """Answer after the own sync, then send the entries."""
@@ -20,7 +20,7 @@ class AnswersFirst(Account):
 class LongestWins(Account):
     """Keeps the longest log instead of the newest. Unacknowledged entries of a stale leader survive."""
 
-    violates = "acknowledged-kept"
+    violates = "durability"
 
     def recency(self, report: Have) -> tuple[int, int]:
         """Compare the number of entries first, then the term."""
@@ -30,7 +30,7 @@ class LongestWins(Account):
 class NoFence(Account):
     """Accepts entries from any leader, even a stale one."""
 
-    violates = "acknowledged-kept"
+    violates = "durability"
 
     def accepts(self, append: Append) -> bool:
         """Ignore the promise."""

@@ -614,6 +614,12 @@ class EventualOptions(Options, frozen=True):
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a request without enough responses fails."""
 
+    def why_writes_may_be_lost(self) -> str:
+        """Return why a register loses writes, unless it keeps siblings."""
+        if self.conflict == "siblings":
+            return ""
+        return "Last-writer-wins keeps only one of the writes that conflict."
+
 
 EVENTUAL = Pattern(
     name="eventual",

@@ -4,7 +4,7 @@ An *anomaly* is what a failure does to clients or their data. We learn of anomal
 own `Damage`, such as "10 units of money created". Lost writes and stale reads are also counted for the whole run.
 
 A check may stop at its first counterexample, so a count replaces the damage that it includes (`Damage.counted_as`). A
-count is also reported if no check forbids the anomaly, because the design allows it. For example:
+count is also reported if no check forbids the anomaly, or if the file accepts it. For example:
 
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
@@ -17,7 +17,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.checks import describe_check
+from chaosctl.analysis.checks import DURABILITY, describe_check
+from chaosctl.analysis.checks.consistency.durability import Durability
 from chaosctl.analysis.history.files.findings import CheckResult, ComparedData, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
@@ -26,6 +27,7 @@ from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
+from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
 from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.details.tables import overall_value
@@ -135,6 +137,7 @@ def ruled_out_anomalies(run: StoredRun) -> list[str]:
     not_ruled_out = {check.anomaly.text for check in checks if check.anomaly and check.result is not Verdict.PASS}
     main: list[str] = []
     others: list[str] = []
+    not_ruled_out.add(Durability.anomaly.text)  # The count of lost writes says that more exactly.
     for check in checks:
         if check.anomaly and is_about_consistency(check) and check.anomaly.text not in not_ruled_out:
             phrases = main if check.anomaly.is_main else others
@@ -148,7 +151,8 @@ def ruled_out_anomalies(run: StoredRun) -> list[str]:
 def _counts_of_zero(run: StoredRun) -> list[str]:
     counted = []
     lost, stale = overall_value(run, "lost-writes"), overall_value(run, "stale-reads")
-    if lost and lost.samples and not lost.value and not may_hide_loss(run):
+    is_tested = DURABILITY not in skipped_checks(run.recording)
+    if is_tested and lost and lost.samples and not lost.value and not may_hide_loss(run):
         counted.append(f"no lost {_noun(run)} seen" if lost.is_lower_bound else f"no {_noun(run)} lost")
     if stale and stale.samples and not stale.value:
         counted.append("no stale read")

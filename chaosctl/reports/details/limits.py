@@ -8,6 +8,7 @@ files were damaged, and which settings chaosctl chose during the run.
 from collections.abc import Collection, Iterator
 from itertools import product
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
 from chaosctl.analysis.history.event_types.runner import (
     CallRefused,
@@ -24,6 +25,7 @@ from chaosctl.analysis.history.event_types.runner import (
     UnreadTraffic,
 )
 from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import error_text
@@ -56,7 +58,17 @@ def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
     """Return the default checks that do not fit this run, each with the reason, by their title in a report."""
     why = 'they need terms: if the leader reports its term, add answer = "term" to `leader`'
     without_terms = {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
-    return {"Not checked": without_terms, "Not applicable": skipped_checks(recording)}
+    skipped = skipped_checks(recording)
+    skipped.pop(DURABILITY, None)  # The row about consistency says that.
+    return {"Not checked": without_terms, "Not applicable": skipped}
+
+
+def excused_notes(verdict: VerdictDocument | None) -> list[str]:
+    """Return a sentence about the checks that only an accepted loss has violated, if there are any."""
+    if verdict is None or not verdict.not_applicable:
+        return []
+    why = next(iter(verdict.not_applicable.values()))
+    return [printable(f"Not applicable: {', '.join(verdict.not_applicable)} ({why}).")]
 
 
 def not_tried(recording: Recording) -> dict[str, str]:

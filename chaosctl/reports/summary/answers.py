@@ -16,6 +16,7 @@ An answer claims only what was checked. `details/anomalies.py` defines the anoma
 from collections import Counter
 from collections.abc import Sequence
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
@@ -24,6 +25,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_restart
+from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.experiment.model import SIDES
 from chaosctl.faults.wording import NO_ROLES
@@ -44,7 +46,7 @@ from chaosctl.reports.timeline.outage_words import further_outages, longest_outa
 from chaosctl.reports.timeline.outages import fault_behind_downtime
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
 from chaosctl.reports.wording.formatting import format_measured, join_nonempty
-from chaosctl.support.text import abbreviate, printable
+from chaosctl.support.text import abbreviate, as_clause, printable
 from chaosctl.support.units import NS_PER_S
 
 CONSISTENCY, FAULT, DOWNTIME = "consistency", "fault", "downtime"
@@ -69,9 +71,7 @@ def anomaly_rows(run: StoredRun) -> list[SummaryRow]:
     rows = []
     for anomaly in anomalies:
         if not anomaly.check:
-            rows.append(
-                SummaryRow(CONSISTENCY, printable(anomaly.text), _why_tolerated(run, anomaly, is_proven=is_proven))
-            )
+            rows.append(SummaryRow(CONSISTENCY, printable(anomaly.text), _why_tolerated(run, anomaly)))
     if forbidden := [anomaly for anomaly in anomalies if anomaly.check]:
         return _above_last_faults(_forbidden_anomaly_rows(run, forbidden), rows + _overlap_of_leaders(run))
 
@@ -82,6 +82,8 @@ def anomaly_rows(run: StoredRun) -> list[SummaryRow]:
     else:
         result = Verdict.UNKNOWN if Verdict.UNKNOWN in results else ""
         rows.append(SummaryRow(CONSISTENCY, "not proven", _tally(run), result))
+    if is_proven and (why := skipped_checks(run.recording).get(DURABILITY)):
+        rows.append(SummaryRow(CONSISTENCY, "durability was not tested", as_clause(why[0].lower() + why[1:])))
     return rows + _overlap_of_leaders(run)
 
 
@@ -111,18 +113,19 @@ def _forbidden_anomaly_rows(run: StoredRun, anomalies: list[FoundAnomaly]) -> li
     return rows + _fault_rows(run.recording, Blame(earlier=blame.earlier))
 
 
-def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly, *, is_proven: bool) -> str:
-    """Return the remark on an anomaly that was counted but failed no check, such as "allowed by design".
+def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly) -> str:
+    """Return the remark on an anomaly that was counted but failed no check, such as "accepted by the file".
 
     Return "" if a threshold or a check on this anomaly has not passed, because the anomaly may then be forbidden after
     all.
     """
     if any(each.metric == anomaly.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
         return ""
-    info = run.recording.info
-    has_known_design = info.subject_kind == "pattern" or bool(info.contract.promises)
-    if is_proven and has_known_design and not run.experiment.system.broken:
-        return "allowed by design"
+    durability = run.verdict.checks.get(DURABILITY) if run.verdict else None
+    if anomaly.counted_as == "lost-writes" and run.verdict and DURABILITY in run.verdict.not_applicable:
+        return "accepted by the file"
+    if anomaly.counted_as == "lost-writes" and durability and durability.result is Verdict.PASS:
+        return "in conflicts, which the promise allows"
     for check in _checks(run):
         if check.result is not Verdict.PASS and check.anomaly and anomaly.counted_as in check.anomaly.counted_as:
             return ""

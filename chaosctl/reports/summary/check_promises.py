@@ -8,6 +8,7 @@ from itertools import pairwise
 
 from msgspec.structs import replace
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.leadership import overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FAULTS, MINORITY, Phases
@@ -31,6 +32,8 @@ def passes_with(promise: str, recording: Recording, verdict: VerdictDocument) ->
     new_checks = _checks_with(promises, recording)
     failed = {name for name, check in verdict.checks.items() if check.result == "fail" or check.is_suspected}
     removed_checks = old_checks - new_checks
+    if promise == "cache":  # An eviction is no loss.
+        removed_checks.add(DURABILITY)
     has_missed_threshold = any(each.result == "fail" for each in verdict.thresholds)
     if not failed or not failed.issubset(removed_checks) or has_missed_threshold:
         return False
@@ -55,8 +58,11 @@ def _describes_all_anomaly(promise: str, recording: Recording) -> bool:
     """
     if promise == "cache":  # Keys that vanish in a crash do not show that they may vanish at any time.
         return _is_lost_before_crashes(recording)
-    if _has_lost_writes(visibility_of(recording)):
+    visibility = visibility_of(recording)
+    if visibility.lost or visibility.unreplicated or visibility.pending:
         return False  # None of the remaining promises allows a loss.
+    if promise == "eventual":
+        return _were_missed_writes_only_late(visibility)
     if promise == "no-failover":  # A single failover during a fault shows that the design does fail over.
         phase_at = Phases.of(recording).phase_at
         successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
@@ -71,21 +77,20 @@ def _is_lost_before_crashes(recording: Recording) -> bool:
     return any(read.missed and read.call.ended_ns < crash_ns for read in visibility_of(recording).reads)
 
 
-def _has_lost_writes(visibility: Visibility) -> bool:
-    """Return whether any write is lost, even if a later write has hidden the loss.
+def _were_missed_writes_only_late(visibility: Visibility) -> bool:
+    """Return whether the run shows late writes, and no sign of a loss that a later write has hidden.
 
-    For example, n1 returns 7, then the older value 6, and no read returns 7 again. If a client then writes 8, the final
-    reads look right. Both reads must come from the same node, because another node may simply never have got the 7.
+    A write was late if a read missed it, and a later one returned it. One that was never seen again proves nothing. It
+    is a sign of a loss if the node that misses it has returned it before, because another node may never have got it.
     """
-    if visibility.lost or visibility.unreplicated:
+    if visibility.is_guess:  # The reads do not tell which writes they include, but the final ones lack none.
         return True
-    if visibility.is_guess:  # The reads do not tell which writes they include, so we cannot follow a single write.
-        return False
+    vanished = vanished_writes(visibility.reads)
     shown = {(read.call.node, read.key, value) for read in visibility.reads for value in hashable_set(read.values)}
-    for write, reads in vanished_writes(visibility.reads).items():
+    for write, reads in vanished.items():
         if any((read.call.node, write.key, write.value) in shown for read in reads):
-            return True
-    return False
+            return False
+    return any(write not in vanished for read in visibility.reads for write in read.missed)
 
 
 def _were_stale_leaders_isolated(recording: Recording) -> bool:

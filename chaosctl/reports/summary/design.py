@@ -8,13 +8,17 @@ For example:
 
 from collections.abc import Iterable, Iterator
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
-from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.history.downtimes import nodes_down_at, nodes_with_disk_loss
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.timeline.outages import longest_outage
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import abbreviate
@@ -42,6 +46,25 @@ def why_no_failover(recording: Recording) -> Iterator[str]:
             span = f"from {time_text(fault.start_ns)} to {time_text(fault.end_ns)}"
             yield f"{leader} could not be replaced {span}. {reason}"
         return
+
+
+def loss_trade_off(run: StoredRun) -> Iterator[str]:
+    """Yield why the chosen options lose writes, and the threshold that accepts this run's loss.
+
+    A disk that lost data is no trade-off of any design.
+    """
+    recording = run.recording
+    reason = recording.info.contract.loss_trade_off
+    losses = lost_writes(recording)
+    if not reason or DURABILITY not in failed_checks(run) or not losses.lost_count or nodes_with_disk_loss(recording):
+        return
+    yield f"This loss is a known trade-off. {reason}"
+    assert run.verdict is not None, "a check has failed"
+    has_limit = any(threshold.metric == "lost-writes" for threshold in run.verdict.thresholds)
+    is_decided = has_limit or run.verdict.expected == "fail"
+    if not is_decided and losses.perhaps_count is not None and not visibility_of(recording).unreplicated:
+        limit = losses.lost_count + losses.perhaps_count
+        yield f'To accept it, state your RPO in [expect], such as thresholds = ["lost-writes <= {limit}"].'
 
 
 def faults_after_the_decision(recording: Recording) -> list[FaultPeriod]:

@@ -24,7 +24,7 @@ from chaosctl.reports.details.rejections import rejections_note, undeclared_stat
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
-from chaosctl.reports.summary.design import missed_decision, role_on_every_node, why_no_failover
+from chaosctl.reports.summary.design import loss_trade_off, missed_decision, role_on_every_node, why_no_failover
 from chaosctl.reports.summary.power_cuts import power_cut_sentences
 from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.summary.stops import ignored_signals, repeated_steps
@@ -64,6 +64,7 @@ def reasons_of(run: StoredRun, *, names_checks: bool = True) -> Iterator[str]:
     if failed:
         yield from file_call_sentences(run)
         yield from power_cut_sentences(run)
+        yield from loss_trade_off(run)
     # Below a finding, it would seem to explain the damage.
     if not any(anomaly.check for anomaly in found_anomalies(run)):
         yield from why_no_failover(run.recording)

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict, replace
 
-from chaosctl.analysis.checks import OPTIONAL_CHECKS
 from chaosctl.analysis.history.recording import RunInfo, VocabularyInfo
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.targets import target_names
@@ -126,6 +125,9 @@ class PatternSubject(Subject):
 
     def with_own_checks(self, names: list[str]) -> list[str]:
         return [*self.pattern.checks, *self.pattern.invariants_by_name, "durable-answers", "progress", *names]
+
+    def can_lose_writes(self) -> bool:
+        return super().can_lose_writes() or self.broker_sync is not None
 
     def message_types(self) -> list[str]:
         # Leave out what nodes exchange with clients: the request for each operation, its "_ok" answer, and errors.
@@ -262,15 +264,10 @@ class PatternSubject(Subject):
                 cost_metrics=dict(self.pattern.cost_metrics),
                 vulnerable_step=self.pattern.vulnerable_step,
                 always_responds=self.always_responds,
-                optional_checks=self._optional_checks(),
+                loss_trade_off="" if self.experiment.system.broken else options.why_writes_may_be_lost(),
             ),
         )
         return self._with_vocabulary(self._with_quorums(info, options))
-
-    def _optional_checks(self) -> tuple[str, ...]:
-        expect = self.experiment.expect
-        defaults = set(self.pattern.checks).difference(expect.checks, expect.violates)
-        return tuple(name for name in OPTIONAL_CHECKS if name in defaults)
 
     def _with_quorums(self, info: RunInfo, options: Options) -> RunInfo:
         """Add how many members the pattern needs to serve, to elect a leader, and to take over from a lost leader."""

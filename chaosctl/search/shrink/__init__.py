@@ -285,10 +285,7 @@ def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
     Most files leave the grace period to a default, but only a value in the experiment can shrink, so we write it in. We
     also remove the thresholds that were met, because they are no part of the failure.
     """
-    expect = plan.experiment.expect
-    thresholds = [threshold for threshold in expect.thresholds if threshold.metric in violated]
-    reduced_expect = expect.model_copy(update={"thresholds": thresholds})
-    return plan.experiment.model_copy(update={"grace": plan.grace_s, "expect": reduced_expect})
+    return plan.experiment.without_thresholds(kept_metrics=violated).model_copy(update={"grace": plan.grace_s})
 
 
 def _plan(experiment: Experiment) -> Plan:

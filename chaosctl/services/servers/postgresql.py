@@ -125,6 +125,14 @@ class PostgreSql(SqlSystem):
     """For each client, its connection to this node for transactions that only read."""
 
     @classmethod
+    def why_writes_may_be_lost(cls, options: PostgreSqlOptions, node_count: int) -> str:
+        if options.synchronous_commit == "off":
+            return 'With synchronous_commit = "off", a crash loses the last commits.'
+        if node_count > 1 and (options.synchronous_commit == "local" or options.local_commits):
+            return "Asynchronous replication acknowledges commits before a standby has them, so a failover loses some."
+        return ""
+
+    @classmethod
     def isolation_level(cls, options: PostgreSqlOptions) -> str:
         """Return what the manual promises: its REPEATABLE READ is snapshot isolation (chapter 13.2.2)."""
         return "snapshot-isolation" if options.isolation == "repeatable-read" else options.isolation

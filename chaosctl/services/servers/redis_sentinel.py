@@ -58,6 +58,10 @@ class RedisSentinel(System):
     _is_first_start: bool
     """Whether the node starts for the first time, and not after a crash. `start` sets this."""
 
+    @classmethod
+    def why_writes_may_be_lost(cls, options: RedisSentinelOptions, node_count: int) -> str:  # noqa: ARG003 - always.
+        return "Redis acknowledges writes before a replica has them, so a failover loses some."
+
     def start(self) -> list[list[str]]:
         """Start a server and its sentinel. Both keep state in their config files, so these are written only once."""
         folder = Path(self.node.folder)

@@ -275,6 +275,11 @@ class System:
         return ""
 
     @classmethod
+    def why_writes_may_be_lost(cls, options: Any, node_count: int) -> str:  # noqa: ARG003 - for subclasses.
+        """Return a sentence if these options are known to lose acknowledged writes in a fault, and otherwise ""."""
+        return ""
+
+    @classmethod
     def install_command(cls, *, only_drivers: bool = False) -> str | None:
         """Return the shell command that installs the missing programs and drivers, or None if nothing is missing."""
         packages = [package for program, package in cls.programs.items() if not find_program(program)]

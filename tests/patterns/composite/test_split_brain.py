@@ -40,7 +40,7 @@ NODES = ["n1", "n2", "n3", "n4", "n5"]
 @pytest.mark.parametrize("case", every_third(CASES))
 def test_majority_rule_prevents_double_spending(case, simulate):
     both_serve = simulate(f"split-brain/{case}-both-serve", seed=2)
-    assert both_serve.violated >= {"acknowledged-kept", "never-overdrawn"}
+    assert both_serve.violated >= {"durability", "never-overdrawn"}
     assert both_serve.metric("conflicting-writes") > both_serve.metric("lost-writes") > 10
     one_refuses = simulate(f"split-brain/{case}-refuses", seed=2)
     assert (one_refuses.verdict, one_refuses.metric("lost-writes"), one_refuses.metric("conflicting-writes")) == (
@@ -53,7 +53,7 @@ def test_majority_rule_prevents_double_spending(case, simulate):
 @pytest.mark.thorough
 def test_evidence_names_the_lost_writes(simulate):
     run = simulate("split-brain/two-three-both-serve")
-    check = run.finished.verdict.checks["acknowledged-kept"]
+    check = run.finished.verdict.checks["durability"]
     lost = check.counts["lost"]
     assert check.why.startswith(f"{lost} acknowledged account entries are missing")
     evidence_texts = [evidence.text for evidence in check.evidence]

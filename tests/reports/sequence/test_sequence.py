@@ -53,7 +53,7 @@ FIGURES = {
         "n4>client ok",
         "The partition heals",
         ".* discards divergent entries: 55",
-        "acknowledged-kept: ",
+        "durability: ",
     ],
     "paxos/promise-unsynced": [
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",

@@ -1,4 +1,4 @@
-"""Checks for one replicated account: acknowledged entries survive, answers are consistent, and no money is paid twice.
+"""Checks for one replicated account: entries are copied in time, answers are consistent, and no money is paid twice.
 
 An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `index`, the number
 of entries so far. At the end of the run, clients ask each node for its *final ledger*, which lists all entries in
@@ -18,15 +18,13 @@ from collections.abc import Iterator
 from itertools import accumulate
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import MISSED_WRITES, MISSING_WRITES, at_least_one, missing_at_end
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.damage import MISSED_WRITES, MISSING_WRITES, at_least_one
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, operation_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.event_types.consensus import Ballot
-from chaosctl.analysis.history.event_types.storage import Discarded, EntriesSaved
+from chaosctl.analysis.history.event_types.storage import EntriesSaved
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
@@ -42,31 +40,6 @@ from chaosctl.analysis.verdict.result import (
 )
 
 ENTRY_OPERATIONS = ("deposit", "withdraw")
-MAX_SHOWN_LOST_ENTRIES = 5
-
-
-class AcknowledgedKept:
-    """Durability: every acknowledged deposit and withdrawal is in the final ledger of every node."""
-
-    anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)
-    rank = Rank.DATA
-    timing = Timing.END_OF_RUN
-    needs = (Sent("statement"), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        statements = _final_statements(recording)
-        acknowledged = _acknowledged_calls(recording)
-        if not statements:
-            return too_few_operations(recording, "No client received a final ledger.")
-        if not acknowledged:
-            return too_few_operations(recording, "No deposit or withdrawal was acknowledged.")
-
-        for statement in statements:
-            listed = set(statement.entries)
-            lost = [call for call in acknowledged if _entry_of(call) not in listed]
-            if lost:
-                return _report_lost_entries(recording, statement, lost, len(acknowledged))
-        return passed("The final ledger lists all acknowledged entries.", acknowledged=len(acknowledged))
 
 
 class AcknowledgedCopied:
@@ -214,36 +187,11 @@ def _acknowledged_calls(recording: Recording) -> list[Call]:
     return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
 
 
-# Lost and unsaved entries.
+# Unsaved entries.
 
 
 _SavedCounts = dict[Ballot, dict[str, int]]
 """How many entries each node has saved, by ballot and then by node. Each new leader has a new ballot."""
-
-
-def _report_lost_entries(
-    recording: Recording, statement: _Statement, lost: list[Call], acknowledged_count: int
-) -> CheckResult:
-    entries_are = "entry is" if len(lost) == 1 else "entries are"
-    finding = violated(
-        f"{len(lost)} acknowledged account {entries_are} missing from the final ledger.",
-        *map(_acknowledgement_evidence, lost[:MAX_SHOWN_LOST_ENTRIES]),
-        *_discard_evidence(recording, _entry_of(lost[0])),
-        statement.evidence(),
-        lost=len(lost),
-        acknowledged=acknowledged_count,
-    )
-    damage = missing_at_end((call.ended_ns for call in lost), "write")
-    return replace(finding, tells_loss=True).with_damage(damage)
-
-
-def _discard_evidence(recording: Recording, entry: _AccountEntry) -> list[Evidence]:
-    """Name the first node that reported dropping this entry, if one did."""
-    for event in events_of(recording, Discarded):
-        if entry.number in event.numbers:
-            discarded = _entry_count_text(len(event.numbers))
-            return [event_evidence(event, f"adopted the account of another node and discarded {discarded} of its own")]
-    return []
 
 
 def _replicas_by_ballot(saved_counts: _SavedCounts, index: int) -> Iterator[int]:

@@ -25,6 +25,7 @@ from chaosctl.analysis.checks.needs import CompleteRun, Succeeded
 from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
 from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility.accesses import last_final_reads
 from chaosctl.analysis.history.visibility.registers import eventually_lost, split_key_value
 from chaosctl.analysis.verdict.advice import too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import (
@@ -132,7 +133,8 @@ def _final_read_violations(recording: Recording, finals: list[Call]) -> Iterator
                 read, f"{first_read.last.node} returned {value_text(first_read.result[1])} at the end"
             )
             yield at_least_one(finding, "key", "still divergent across replicas")
-    for stale_read, write in eventually_lost(recording, *split_key_value(recording)):
+    writes, reads = split_key_value(recording)
+    for stale_read, write in eventually_lost(recording, writes, last_final_reads(reads)):
         newer_value = write.value.decode() if isinstance(write.value, bytes) else value_text(write.value)
         finding = _report_wrong_read(
             stale_read.call, f"{write.call.last.node} had acknowledged the newer value {newer_value}"

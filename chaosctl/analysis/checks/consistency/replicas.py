@@ -45,9 +45,10 @@ from chaosctl.analysis.verdict.result import (
 
 
 class Convergence:
-    """At the end, all nodes return the same value for each key."""
+    """At the end, all nodes return the same value for each key, even if the file accepts lost writes."""
 
     anomaly = Anomaly("permanent divergence", is_main=False)
+    holds_despite_loss = True
     timing = Timing.END_OF_RUN
     needs = (Sent("read"), CompleteRun())
 

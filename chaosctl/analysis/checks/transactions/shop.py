@@ -28,10 +28,8 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.damage import MISSING_WRITES, at_least_one, missing_at_end
+from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.final_reads import overdue_in_final_read
 from chaosctl.analysis.checks.needs import CompleteRun, Reported, Sent, Succeeded
@@ -61,34 +59,6 @@ FINAL_READS = ("books", "sales", "charges")
 
 CLOCK_DRIFT_FACTOR = 1.1
 """The pattern allows clocks to drift by 10 %, so cached stock levels may outlive their `expiry` by this factor."""
-
-
-class OrdersKept:
-    """Durability: every acknowledged order is in the final list of every storefront."""
-
-    anomaly = Anomaly("order lost", counted_as=MISSING_WRITES)
-    rank = Rank.DATA
-    timing = Timing.END_OF_RUN
-    needs = (Sent("books"), Succeeded("order"), CompleteRun())
-
-    def judge(self, recording: Recording) -> CheckResult:
-        books = successful_calls(recording, "books", final=True)
-        orders = successful_calls(recording, "order")
-        if not books:
-            return too_few_final_reads(recording, "No storefront returned its final list of orders.")
-
-        # Storefronts pass orders on to each other. An order that none of them has is lost for good, unless a part
-        # that did not answer still has it. An order that only some of them lack may still arrive.
-        if lost := _unlisted_orders(orders, books):
-            finding = _report_lost_orders(lost, len(orders), books[0])
-            if _failed_final_reads(recording):
-                return overdue_in_final_read(recording, books[0], lost[0].last.time, finding)
-            return finding
-        for book in books:
-            if missing := _unlisted_orders(orders, [book]):
-                finding = _report_lost_orders(missing, len(orders), book)
-                return overdue_in_final_read(recording, book, missing[0].last.time, finding)
-        return passed("Every storefront that responded lists all acknowledged orders.", orders=len(orders))
 
 
 class OrdersSettled:
@@ -239,25 +209,6 @@ def _sales_evidence(recording: Recording, sales: list[_OrderRecord], item: int |
 def _statuses_in(book: Call) -> dict[int, str]:
     """Return the status of each order in a storefront's final list."""
     return {number: status for number, _item, status in book.result}
-
-
-def _unlisted_orders(orders: list[Call], books: list[Call]) -> list[Call]:
-    """Return the orders that are in none of these books."""
-    listed = {(number, item) for book in books for number, item, _status in book.result}
-    return [order for order in orders if (order.result["number"], order.result["item"]) not in listed]
-
-
-def _report_lost_orders(lost: list[Call], acknowledged_count: int, book: Call) -> CheckResult:
-    answer = lost[0].last
-    number = lost[0].result["number"]
-    finding = violated(
-        f"{len(lost)} of {acknowledged_count} acknowledged orders are lost, first order {number}.",
-        operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
-        operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
-        lost=len(lost),
-    )
-    damage = missing_at_end((order.ended_ns for order in lost), "order")
-    return replace(finding, tells_loss=True).about("order", number).with_damage(damage)
 
 
 def _failed_final_reads(recording: Recording) -> list[Call]:

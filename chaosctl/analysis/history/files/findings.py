@@ -361,6 +361,8 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     reasons: list[str] = []
     """What else keeps the run from passing, such as a fault that had no effect."""
     checks: dict[str, CheckResult] = {}
+    not_applicable: dict[str, str] = {}
+    """The checks that only an accepted loss has violated, each with the reason. They are not in `checks`."""
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""
     """How a busy machine disturbed the run, if it did. Times and rates then describe the machine too."""

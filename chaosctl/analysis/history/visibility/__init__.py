@@ -2,8 +2,8 @@
 
 A read *misses* a write if the write was acknowledged before the read began, and the answer shows neither the write nor
 anything that may have replaced it. "Before" is the order of the history's rows, so concurrent operations never miss
-each other. A missed write may only be late. It is *lost* if a final read misses it, unless the only leader has it.
-`accesses` and `unreplicated` have the exact rules.
+each other. A missed write may only be late. It is *lost* if a final read misses it, unless it may still arrive, or
+the only leader has it. `accesses`, `pending` and `unreplicated` have the exact rules.
 
 Metrics call `visibility_of`. Each data type has one function that says what its reads miss.
 """
@@ -12,7 +12,8 @@ from collections.abc import Callable
 
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.visibility import counters, queues, registers, sets
-from chaosctl.analysis.history.visibility.accesses import Visibility, unread_nodes
+from chaosctl.analysis.history.visibility.accesses import Visibility, unread_nodes, writes_beside_lost
+from chaosctl.analysis.history.visibility.pending import with_pending
 from chaosctl.analysis.history.visibility.unreplicated import with_unreplicated
 
 COMPARE_BY_WORKLOAD: dict[str, Callable[[Recording], Visibility]] = {
@@ -33,6 +34,9 @@ COMPARE_BY_WORKLOAD: dict[str, Callable[[Recording], Visibility]] = {
 }
 """The workloads whose reads show writes, each with the function that compares them."""
 
+KEYED_WORKLOADS = ("key-value", "set", "counter", "txn-rw-register", "txn-list-append")
+"""The workloads whose keys are independent objects, so that a history without some of them can still be checked."""
+
 
 @cached_per_recording
 def visibility_of(recording: Recording) -> Visibility:
@@ -40,8 +44,10 @@ def visibility_of(recording: Recording) -> Visibility:
     if recording.info.workload not in COMPARE_BY_WORKLOAD:
         return Visibility(writes=[], reads=[], lost=set())
     compare = COMPARE_BY_WORKLOAD[recording.info.workload]
-    visibility = with_unreplicated(recording, compare(recording))
+    visibility = with_unreplicated(recording, with_pending(recording, compare(recording)))
+    if visibility.lost and visibility.may_hide_losses:
+        visibility.beside_lost = writes_beside_lost(visibility)
     # If the run was cut short or a node gave no final read, further writes may be lost without our knowing.
     if not recording.complete or unread_nodes(recording):
-        visibility.is_exact = False
+        visibility.has_upper_bound = False
     return visibility

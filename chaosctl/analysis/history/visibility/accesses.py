@@ -89,8 +89,12 @@ class Visibility:
     reads: list[Read]
     lost: set[Write]
     """The writes that the system acknowledged and no longer has at the end of the run."""
-    is_exact: bool = True
-    """False if more writes may be lost than `lost` has."""
+    unverified: set[Write] = field(default_factory=set)
+    """The writes that reads have missed, but that may only have been overwritten, or not yet been consumed."""
+    has_upper_bound: bool = True
+    """False if more writes may be lost than `lost` and `perhaps_lost` have together."""
+    may_hide_losses: bool = False
+    """Whether a write can be lost without any read missing it, because its key was overwritten or is no longer read."""
     is_guess: bool = False
     """Whether `lost` shows only how many writes are lost at least, and not which ones or when."""
     reads_whole_keys: bool = True
@@ -99,6 +103,20 @@ class Visibility:
     """The writes that the only leader has at the end, and that other nodes lack. They are not in `lost`."""
     lagging_nodes: set[str] = field(default_factory=set)
     """The nodes that lack any of the `unreplicated` writes."""
+    pending: set[Write] = field(default_factory=set)
+    """The writes that a final read misses, but that may still arrive. They are not in `lost`."""
+    beside_lost: set[Write] = field(default_factory=set)
+    """The writes next to lost ones, of which no read shows whether they were lost too (`writes_beside_lost`)."""
+
+    @property
+    def perhaps_lost(self) -> set[Write]:
+        """The further writes that may be lost."""
+        return (self.unverified | self.pending | self.beside_lost) - self.lost
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether no more writes can be lost than `lost` has."""
+        return self.has_upper_bound and not self.perhaps_lost
 
 
 # From operations to writes and reads.
@@ -182,10 +200,14 @@ def hashable_set(values: list[Any]) -> set[Hashable]:
 # The signs of a loss.
 
 
+def last_final_reads(reads: list[Read]) -> list[Read]:
+    """Return the final reads. If a node was asked for a key again, only its last response counts."""
+    return list({(read.call.node, read.key): read for read in reads if read.call.invoked.final}.values())
+
+
 def missed_by_final_reads(reads: list[Read]) -> set[Write]:
-    """Return the writes that a node's final read missed. If the node was read again, only the last response counts."""
-    last_reads = {(read.call.node, read.key): read for read in reads if read.call.invoked.final}
-    return set().union(*(read.missed for read in last_reads.values()))
+    """Return the writes that a node's final read missed."""
+    return set().union(*(read.missed for read in last_final_reads(reads)))
 
 
 def vanished_writes(reads: list[Read]) -> dict[Write, list[Read]]:
@@ -231,6 +253,41 @@ def rolled_back_writes(recording: Recording, vanished: dict[Write, list[Read]], 
         if nodes_without_it == nodes:
             lost.add(write)
     return lost
+
+
+def writes_beside_lost(visibility: Visibility) -> set[Write]:
+    """Return the writes that may have been lost unseen, together with a lost one.
+
+    A fault loses writes in a streak, such as all that a replica had not received yet. Reads may show only a part of
+    that streak. It ends before the next write that a final read returns. It begins after the last write that a read
+    still returned after that one, because such a write has outlasted the loss:
+
+        acknowledged     1         2    3      4    5
+        reads show       1, late        lost        5, at the end     2 and 4 may be lost too
+    """
+    last_seen: dict[tuple[str, Hashable], Read] = {}
+    for read in visibility.reads:
+        last_seen |= {(read.key, value): read for value in hashable_set(read.values)}
+
+    def is_seen_after(write: Write, index: int) -> bool:
+        read = last_seen.get((write.key, write.value))
+        return read is not None and (read.call.invoked.final or read.invocation_index > index)
+
+    beside: set[Write] = set()
+    streak: list[Write] = []
+    has_loss = False
+    end_index = END_OF_TIME  # The acknowledgement of the next write that a final read returns.
+    acknowledged = [write for write in visibility.writes if write.ack_index < END_OF_TIME]
+    for write in sorted(acknowledged, key=lambda write: write.ack_index, reverse=True):
+        if write in visibility.lost:
+            has_loss = True
+        elif not is_seen_after(write, end_index):
+            streak.append(write)
+        else:
+            beside.update(streak if has_loss else ())
+            streak, has_loss = [], False
+            end_index = write.ack_index if is_seen_after(write, END_OF_TIME) else end_index
+    return beside.union(streak) if has_loss else beside
 
 
 def unread_nodes(recording: Recording) -> set[str]:

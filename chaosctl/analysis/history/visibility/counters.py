@@ -56,7 +56,6 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
         increments_by_key[key] = _Increments(all_writes, acknowledged_writes)
 
     lost: set[Write] = set()
-    is_exact = True
     for read in reads:
         increments = increments_by_key.get(read.key)
         if increments is None:
@@ -74,9 +73,8 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
             read.oldest_hidden = increments.acknowledged[0]  # The sum may lack any increment, even the very first.
         if read.call.invoked.final:
             lost.update(_take_until_filled(discrepancy, sorted(newest_first, key=lambda write: -abs(write.value))))
-            is_exact = False
 
-    return Visibility(writes, reads, lost, is_exact, is_guess=True)
+    return Visibility(writes, reads, lost, has_upper_bound=not lost, is_guess=True)
 
 
 class _Increments:

@@ -48,7 +48,7 @@ def compare_queue(recording: Recording) -> Visibility:
     absent = sorted(never_dequeued.intersection(last_waiting), key=lambda write: write.ack_index)
     lost = set(absent[dequeues.unanswered_count :])
     # Any other message that never came out may be lost too, or may still be in the queue.
-    return Visibility(writes, reads, lost, is_exact=lost == never_dequeued, reads_whole_keys=False)
+    return Visibility(writes, reads, lost, unverified=never_dequeued - lost, reads_whole_keys=False)
 
 
 def compare_logs(recording: Recording) -> Visibility:

@@ -13,7 +13,6 @@ A store such as Dynamo keeps concurrent writes side by side as *siblings*, so a 
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
-from dataclasses import replace
 
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.recording import Recording
@@ -30,33 +29,22 @@ from chaosctl.analysis.history.visibility.accesses import (
     acknowledged_by_key,
     hashable,
     hashable_set,
-    kept_somewhere,
+    last_final_reads,
     missed_by_final_reads,
     rolled_back_writes,
     split_transactions,
     vanished_writes,
 )
 from chaosctl.analysis.history.visibility.reported_losses import with_reported_losses
-from chaosctl.support.units import NS_PER_S
-
-MAX_REPLICATION_LAG_NS = NS_PER_S
-"""How far a replica may lag behind before a write that it lacks counts as lost.
-
-The final reads follow the last writes at once, so those writes may not have reached every replica yet.
-"""
 
 
 def compare_key_value(recording: Recording) -> Visibility:
     """Compare the reads of a key-value store with its `write` and `cas` operations."""
     writes, reads = split_key_value(recording)
-    seen_by_clients = _compare_values(recording, writes, reads)
-    strict = with_reported_losses(recording, seen_by_clients)
-    # A weak promise changes only which writes count as lost.
-    if "cache" in recording.info.contract.promises:
-        return replace(strict, lost=set())
-    if "eventual" in recording.info.contract.promises:
-        return replace(strict, lost={write for _read, write in eventually_lost(recording, writes, reads)})
-    return strict
+    visibility = with_reported_losses(recording, _compare_values(recording, writes, reads))
+    if "cache" in recording.info.contract.promises:  # An eviction is no loss.
+        return Visibility(writes, reads, lost=set())
+    return visibility
 
 
 def compare_register_transactions(recording: Recording) -> Visibility:
@@ -81,7 +69,7 @@ def split_key_value(recording: Recording) -> tuple[list[Write], list[Read]]:
 
 
 def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]) -> Iterator[tuple[Read, Write]]:
-    """Yield each final read with the acknowledged writes that even an eventually consistent store must not miss.
+    """Yield each of these reads with the acknowledged writes that even an eventually consistent store must not miss.
 
     Such a store keeps the order of writes only within one node, or within a database that all its nodes share:
 
@@ -98,13 +86,27 @@ def eventually_lost(recording: Recording, writes: list[Write], reads: list[Read]
         if write.call.outcome != "fail":
             possible_writes[write.key, write.value].append(write)
     acknowledged = acknowledged_by_key(writes)
-    final_reads = [read for read in reads if read.call.invoked.final]
-    for read in final_reads:
+    for read in reads:
         # The writes whose value the read returned. If it found nothing, there are none, and every write is lost.
         sources = [write for value in read.values for write in possible_writes[read.key, hashable(value)]]
         for write in acknowledged[read.key]:
             if all(is_newer(write, source) for source in reversed(sources)):
                 yield read, write
+
+
+def conflict_losers(recording: Recording, visibility: Visibility) -> set[Write]:
+    """Return the missing writes that `promise = "eventual"` excuses, because a conflicting write has won.
+
+    Two writes conflict unless one node, or a shared database, has ordered them (see `eventually_lost`). So the loss of
+    the only write to a key is never excused. The final reads decide, or else the last read that missed the write.
+    """
+    if "eventual" not in recording.info.contract.promises or recording.info.workload != "key-value":
+        return set()
+    missing = visibility.lost | visibility.unreplicated | visibility.pending
+    last_misses = {write: read for read in visibility.reads for write in read.missed if write in missing}
+    deciding_reads = [*last_final_reads(visibility.reads), *dict.fromkeys(last_misses.values())]
+    unexcused = eventually_lost(recording, visibility.writes, deciding_reads)
+    return last_misses.keys() - {write for read, write in unexcused if write in read.missed}
 
 
 def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
@@ -115,8 +117,7 @@ def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]
     # was lost, it may just as well have been overwritten. The number of lost writes is then only a lower bound.
     vanished = vanished_writes(reads)
     lost = missed_by_final_reads(reads) | rolled_back_writes(recording, vanished, reads)
-    late = _still_on_their_way(lost, reads)
-    return Visibility(writes, reads, lost - late, is_exact=vanished.keys() <= lost and not late)
+    return Visibility(writes, reads, lost, unverified=vanished.keys() - lost, may_hide_losses=True)
 
 
 def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
@@ -140,14 +141,3 @@ def _fill_in_missed(writes: list[Write], reads: list[Read]) -> None:
         # A register does not show which older writes have arrived, so a stale replica may lack even the oldest.
         if read.missed:
             read.oldest_hidden = next((write for write in key_writes if write.value not in returned_values), None)
-
-
-def _still_on_their_way(missed: set[Write], reads: list[Read]) -> set[Write]:
-    """Return the writes that some node has at the end, and that only came too late for the final reads of others."""
-    kept = kept_somewhere(missed, reads)
-    last_miss_ns: dict[Write, int] = {}
-    for read in reads:
-        for write in read.missed:
-            if write in kept:
-                last_miss_ns[write] = read.call.invoked.time
-    return {write for write in kept if last_miss_ns[write] - write.call.ended_ns < MAX_REPLICATION_LAG_NS}

@@ -7,7 +7,7 @@ write has replaced, and others which writes they have discarded from their log.
 from collections import defaultdict
 from collections.abc import Container, Hashable, Iterator
 
-from chaosctl.analysis.history.event_types.storage import Replaced
+from chaosctl.analysis.history.event_types.storage import Discarded, Replaced
 from chaosctl.analysis.history.events import events_of, json_key
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.registers import (
@@ -38,6 +38,13 @@ def with_reported_losses(recording: Recording, seen_by_clients: Visibility) -> V
     return _with_discards(seen_by_clients, discarded_writes(recording), values_at_end)
 
 
+def was_discarded(write: Write, event: Discarded) -> bool:
+    """Return whether this event lists a write among those that its node dropped, or a later one to the same key."""
+    if event.time < write.call.ended_ns:
+        return False
+    return write.value in event.numbers or any(str(key) == write.key for key, _value in event.values)
+
+
 def _with_replacements(
     seen: Visibility, replacements: list[Replaced], values_at_end: dict[str, set[CanonicalJson]]
 ) -> Visibility:
@@ -53,8 +60,7 @@ def _with_replacements(
     # A write that survives may still have been late to reach the replica that answered a read.
     surviving_writes = _checkable_writes(seen, surviving, values_at_end)
     _fill_in_unmerged(surviving_writes, seen.reads, replacements)
-    # If a final read misses a write that we have not counted as lost, our count is only a lower bound.
-    return Visibility(seen.writes, seen.reads, lost, is_exact=missed_by_final_reads(seen.reads) <= lost)
+    return Visibility(seen.writes, seen.reads, lost | missed_by_final_reads(seen.reads))
 
 
 def _with_discards(

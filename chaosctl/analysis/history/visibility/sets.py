@@ -104,7 +104,8 @@ def compare_list_transactions(recording: Recording) -> Visibility:
         if has_later_append:
             visibility.lost.add(write)
     visibility.lost |= rolled_back_writes(recording, vanished, reads)
-    visibility.is_exact = vanished.keys() <= visibility.lost
+    visibility.unverified = vanished.keys() - visibility.lost
+    visibility.may_hide_losses = True
     return visibility
 
 

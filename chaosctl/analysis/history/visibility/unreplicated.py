@@ -36,7 +36,7 @@ def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibilit
         lost=visibility.lost - kept,
         unreplicated=kept,
         lagging_nodes=_nodes_behind(finals, kept) - {leader},
-        is_exact=visibility.is_exact and kept == shown,  # A newer value may hide a loss.
+        unverified=visibility.unverified | (kept - shown),  # A newer value may hide a loss.
     )
 
 

@@ -63,12 +63,12 @@ def parse_request(text: str) -> tuple[str, dict[str, int] | None]:
     ],
 )
 def test_acknowledged_entries_are_in_every_statement(operations, statements, verdict):
-    assert parse_account(operations, *statements).check("acknowledged-kept").result == verdict
+    assert parse_account(operations, *statements).check("durability").result == verdict
 
 
 def test_loss_evidence_names_the_nodes():
     events = "@300 n2 discarded term=7 numbers=[2]"
-    result = parse_account("1:+20>1/120 2:-5>2/115", [[1, 20]], events=events).check("acknowledged-kept")
+    result = parse_account("1:+20>1/120 2:-5>2/115", [[1, 20]], events=events).check("durability")
     assert result.why == "1 acknowledged account entry is missing from the final ledger."
     assert [evidence.text.partition(" at ")[0] for evidence in result.evidence] == [
         "n1 acknowledged withdrawal 2",

@@ -50,7 +50,7 @@ def judge_shop(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
     return str(shop_run(orders, **(CONSISTENT | final_reads)).check(check).result)
 
 
-@pytest.mark.parametrize("check", ["orders-kept", "orders-settled", "sold-once", "never-oversold"])
+@pytest.mark.parametrize("check", ["durability", "orders-settled", "sold-once", "never-oversold"])
 def test_consistent_books_pass(check):
     assert judge_shop(check) == "pass"
 
@@ -67,7 +67,7 @@ def test_consistent_books_pass(check):
     ],
 )
 def test_acknowledged_orders_are_in_all_books(orders, books, expected):
-    assert judge_shop("orders-kept", orders, books=books) == expected
+    assert judge_shop("durability", orders, books=books) == expected
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,160 @@
+"""The check `durability`: no acknowledged write is lost.
+
+It judges the number that the metric `lost-writes` reports, so the verdict and the count cannot disagree. It knows no
+design that may lose writes. Only the experiment file can accept a loss (`verdict/accepted_losses.py`).
+"""
+
+import math
+from collections.abc import Iterator
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.check import Timing
+from chaosctl.analysis.checks.damage import MISSING_WRITES, missing_at_end
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, count_text, event_evidence, operation_evidence, value_text
+from chaosctl.analysis.checks.needs import CompleteRun
+from chaosctl.analysis.checks.transactions.effects import Effects
+from chaosctl.analysis.checks.transactions.messaging import AcknowledgedMessages
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.deliveries import acknowledged_messages
+from chaosctl.analysis.history.effects import final_reading
+from chaosctl.analysis.history.event_types.storage import Discarded
+from chaosctl.analysis.history.events import events_of
+from chaosctl.analysis.history.files.findings import Overdue
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.history.visibility.accesses import ONLY_KEY, Write
+from chaosctl.analysis.history.visibility.pending import may_be_on_their_way, settle_time_ns
+from chaosctl.analysis.history.visibility.registers import conflict_losers
+from chaosctl.analysis.history.visibility.reported_losses import was_discarded
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
+from chaosctl.analysis.verdict.losses import main_losses
+from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Evidence, Rank, Verdict, passed, untested, violated
+from chaosctl.support.units import NS_PER_S
+
+
+class WritesReadBack:
+    """The run has read acknowledged writes back, so it could have seen a loss."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if "cache" in recording.info.contract.promises:
+            return untested("A cache may evict any write, so a loss does not show.")
+        if not lost_writes(recording).samples:
+            return untested("No acknowledged write was read back.")
+        return None
+
+
+class Durability:
+    """No acknowledged write is lost. Every system that has the metric `lost-writes` gets this check.
+
+    It fails even if the design is known to lose writes, as asynchronous replication and last-writer-wins are. It also
+    fails if the leader has a write that another node never gets. If a write may still arrive, the result is unknown.
+
+    Only the experiment file can accept a loss:
+
+    - An upper limit for the whole run, such as `"lost-writes <= 25"`, accepts that many, unless the file expects a
+      failure.
+    - A promise such as `no-durability` accepts what was lost in the stops that it names, but not in a partition.
+    - `promise = "eventual"` accepts the loser of a conflict between writes that went through different nodes.
+
+    After a limit or a stop has excused a loss, this check is reported as not applicable. So is each other check whose
+    violations all concern keys with such a loss.
+    """
+
+    anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)
+    rank = Rank.DATA
+    timing = Timing.END_OF_RUN
+    needs = (CompleteRun(), WritesReadBack())
+
+    def judge(self, recording: Recording) -> CheckResult:
+        if final_reading(recording) is not None:
+            return _judge_work(recording, Effects().judge(recording), "operation")
+        if acknowledged_messages(recording):
+            return _judge_work(recording, AcknowledgedMessages().judge(recording), "message")
+        return _judge_store(recording)
+
+
+def _judge_store(recording: Recording) -> CheckResult:
+    visibility = visibility_of(recording)
+    losers = conflict_losers(recording, visibility)
+    if lost := visibility.lost - losers:
+        return _report_missing(recording, lost, "lost")
+    if unreplicated := visibility.unreplicated - losers:
+        nodes = " or ".join(sorted(visibility.lagging_nodes))
+        return _report_missing(recording, unreplicated, f"on the leader, but missing on {nodes}")
+    if pending := visibility.pending - losers:
+        return _report_pending(recording, pending)
+    writes = lost_writes(recording).samples
+    if losers:
+        return passed("Only the losers of conflicts are gone, which the promise allows.", writes=writes)
+    return passed("No read at the end lacks an acknowledged write.", writes=writes)
+
+
+def _judge_work(recording: Recording, delivery: CheckResult, noun: str) -> CheckResult:
+    """Judge work that a system does in the background. `delivery` is the result of the check that waits for it."""
+    losses = lost_writes(recording)
+    if not losses.writes:
+        return passed(f"No acknowledged {noun} is lost.", acknowledged=losses.samples)
+    lost = count_text(len(losses.writes), f"acknowledged {noun}")
+    if delivery.result is not Verdict.FAIL:
+        return untested(f"{lost} may still be in flight.")
+    finding = violated(f"The system lost {lost}.", *delivery.evidence, lost=len(losses.writes))
+    damage = missing_at_end((write.time_ns for write in losses.writes), noun)
+    return replace(finding, overdue=delivery.overdue, incident=delivery.incident, tells_loss=True).with_damage(damage)
+
+
+def _report_missing(recording: Recording, writes: set[Write], state: str) -> CheckResult:
+    """Report writes that had their time. If more time could bring them all, a busy machine may still explain that."""
+    visibility = visibility_of(recording)
+    at_least = "" if visibility.is_exact else "At least "
+    verb = "is" if len(writes) == 1 else "are"
+    why = f"{at_least}{count_text(len(writes), 'acknowledged write')} {verb} {state}."
+    finding = violated(why, *_evidence(recording, writes), lost=len(writes))
+    damage = missing_at_end((write.call.ended_ns for write in writes), "write")
+    finding = replace(finding, tells_loss=True).with_damage(damage)
+    if may_be_on_their_way(recording, visibility, writes) != writes:
+        return finding
+    oldest_ns = min(write.call.ended_ns for write in writes)
+    last_read_ns = visibility.reads[-1].call.invoked.time
+    return replace(finding, overdue=Overdue(oldest_ns, recording.info.nodes, settle_time_ns(recording), last_read_ns))
+
+
+def _report_pending(recording: Recording, writes: set[Write]) -> CheckResult:
+    missing = count_text(len(writes), "acknowledged write")
+    finding = untested(f"The final reads lack {missing}, which may still arrive.", *_evidence(recording, writes))
+    last_read_ns = visibility_of(recording).reads[-1].call.invoked.time
+    if overload := why_no_spare_capacity(recording, last_read_ns):
+        return as_suspected(finding, overload)
+    needed_s = settle_time_ns(recording) / NS_PER_S
+    waited_s = max(0, last_read_ns - recording.info.end_ns) / NS_PER_S
+    suspected = as_suspected(finding, f"The replicas may need {needed_s:.3g} s to settle.")
+    return replace(suspected, more_time_s={"settle": math.ceil(waited_s + needed_s)})
+
+
+def _evidence(recording: Recording, writes: set[Write]) -> Iterator[Evidence]:
+    """Cite a few of these writes, the node that discarded the first, and a read that shows that it is missing."""
+    visibility = visibility_of(recording)
+    examples = sorted(writes, key=attrgetter("ack_index", "key"))
+    # The best example is one whose loss the run has traced to a fault.
+    traced = {loss.write.invoked.index: loss.read for loss in main_losses(recording)}
+    first = next((write for write in examples if write.invocation_index in traced), examples[0])
+    if not visibility.is_guess:
+        for write in [first, *(each for each in examples if each is not first)][:MAX_EXAMPLES]:
+            yield operation_evidence(write.call.last, f"{write.call.node} acknowledged {_write_text(write)}")
+        for event in events_of(recording, Discarded):
+            if was_discarded(first, event):
+                yield event_evidence(event, "adopted the data of another node, and discarded writes of its own")
+                break
+    misses = (read.call for read in reversed(visibility.reads) if first in read.missed)
+    proof: Call | None = traced.get(first.invocation_index) or next(misses, None)
+    if proof is not None:
+        yield operation_evidence(proof.last, f"{proof.node} returned a result without {_write_text(first)}")
+
+
+def _write_text(write: Write) -> str:
+    """Return "deposit 7", or "write 7 on key 3"."""
+    value = write.value.decode() if isinstance(write.value, bytes) else value_text(write.value)
+    operation = "write" if write.call.invoked.f in ("cas", "txn") else write.call.invoked.f
+    return f"{operation} {value}" if write.key == ONLY_KEY else f"{operation} {value} on key {write.key}"

@@ -1,0 +1,66 @@
+"""Tells the writes that may still arrive from those that are lost.
+
+A final read that misses a write proves a loss only if the write had time to get there. A write can still be on its way
+if another node has it, or if the system does its work in the background. Such a write is *pending* until the system has
+had its settle time, both after the write and after the last fault:
+
+    write 1 acknowledged     last fault ends     |---- settle time ----|
+                                                   a final read here:    a final read here:
+                                                   pending               lost
+
+While the system is still working off a backlog, no time is enough.
+"""
+
+from dataclasses import replace
+
+from chaosctl.analysis.history.backlogs import is_backlog_draining
+from chaosctl.analysis.history.overloads import saturated_spans
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.visibility.accesses import Visibility, Write, kept_somewhere, last_final_reads
+from chaosctl.support.units import NS_PER_S
+
+DEFAULT_SETTLE_NS = NS_PER_S
+"""The settle time of a system that declares none. A healthy replica on the same machine needs far less."""
+
+
+def settle_time_ns(recording: Recording) -> int:
+    """Return how long a write may need to reach every replica."""
+    return recording.info.timing.settle_needed_ns or DEFAULT_SETTLE_NS
+
+
+def may_be_on_their_way(recording: Recording, visibility: Visibility, writes: set[Write]) -> set[Write]:
+    """Return those of these missing writes that more time could bring."""
+    if not visibility.reads_whole_keys:
+        return set()
+    info = recording.info
+    works_in_background = bool(info.timing.settle_needed_ns) or "eventual" in info.contract.promises
+    return writes if works_in_background else kept_somewhere(writes, visibility.reads)
+
+
+def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
+    """Move the lost writes that had too little time to arrive to `pending`."""
+    candidates = may_be_on_their_way(recording, visibility, visibility.lost)
+    if not candidates:
+        return visibility
+    last_miss_ns: dict[Write, int] = {}
+    for read in last_final_reads(visibility.reads):
+        last_miss_ns |= dict.fromkeys(read.missed, read.call.invoked.time)
+    if not last_miss_ns:
+        return visibility
+
+    calm_since_ns = _calm_since_ns(recording, max(last_miss_ns.values()))
+    pending = set()
+    for write in candidates & last_miss_ns.keys():
+        waited_ns = last_miss_ns[write] - max(write.call.ended_ns, calm_since_ns)
+        if waited_ns < settle_time_ns(recording):
+            pending.add(write)
+    return replace(visibility, lost=visibility.lost - pending, pending=pending)
+
+
+def _calm_since_ns(recording: Recording, now_ns: int) -> int:
+    """Return since when neither a fault nor too much work had hindered the system."""
+    if is_backlog_draining(recording, now_ns):
+        return now_ns
+    saturation_ends_ns = [end_ns for start_ns, end_ns in saturated_spans(recording) if start_ns <= now_ns]
+    return max([Phases.of(recording).faults_end_ns or 0, *saturation_ends_ns])

@@ -1,0 +1,152 @@
+"""Decides whether the experiment file accepts the lost writes of a run, and which checks then do not apply.
+
+A file accepts a loss by an upper limit on `lost-writes`, or by a promise for the kind of stop that lost the write.
+
+A lost write also violates other checks, such as `linearizable`, but only if a client happens to read its key in time.
+That luck must not decide the verdict. So a failed check runs again, on the history without the keys that have an
+accepted loss. If it then passes, all its violations concerned those keys, and it is *not applicable* in this run.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace as replace_recording
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks import DURABILITY, load_check
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.history.visibility import KEYED_WORKLOADS, visibility_of
+from chaosctl.analysis.history.visibility.registers import conflict_losers
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.verdict.blame import damage_seen_ns
+from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.analysis.verdict.losses import faults_between, losses_of
+from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
+from chaosctl.experiment.promises import why_loss_is_allowed
+from chaosctl.faults.node_faults import Crash
+from chaosctl.support.units import END_OF_TIME
+
+
+class Judged(NamedTuple):
+    """The results of the checks that apply to a run, and why each of the others does not."""
+
+    checks: dict[str, CheckResult]
+    not_applicable: dict[str, str]
+
+
+def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], must_fail: Collection[str]) -> Judged:
+    """Return the results of a run's checks, given what its file accepts. Each check of `must_fail` keeps a result."""
+    judged = Judged(dict(checks), {})
+    has_failed = DURABILITY in checks and checks[DURABILITY].result is Verdict.FAIL
+    # A replica that never catches up is no loss, so nothing accepts it.
+    if has_failed and not visibility_of(recording).unreplicated:
+        causes = _possible_causes(recording)
+        allowed_stops = [[fault for fault in faults if _why_may_lose(fault, recording)] for faults in causes]
+        if why := _why_accepted(recording, causes):
+            _excuse(recording, judged, f"violated only by lost writes, and {why}")
+        elif all(allowed_stops):  # But another fault may have lost one of the writes.
+            _excuse(recording, judged, "violated only by lost writes")
+            del judged.not_applicable[DURABILITY]
+            judged.checks[DURABILITY] = _in_doubt(checks[DURABILITY], allowed_stops[0][0], recording)
+
+    # Without keys, we cannot set the lost data apart, so any later violation may follow from it.
+    if recording.info.workload not in KEYED_WORKLOADS:
+        for name, result in judged.checks.items():
+            if name != DURABILITY and (earlier_stop := _allowed_stop_before(result, recording)):
+                judged.checks[name] = _in_doubt(result, earlier_stop, recording)
+    for name in judged.not_applicable.keys() & must_fail:
+        judged.checks[name] = untested(f"It does not apply: {judged.not_applicable.pop(name)}.")
+    return judged
+
+
+# Whether the file accepts the loss.
+
+
+def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -> str:
+    """Return a clause that quotes what accepts all lost writes, or "" if nothing does."""
+    if lost_writes(recording).lost_count <= recording.info.contract.accepted_lost_writes:
+        return "the file accepts that many"
+    reasons = [_why_may_lose(fault, recording) for faults in causes for fault in faults]
+    return reasons[0] if reasons and all(causes) and all(reasons) else ""
+
+
+def _possible_causes(recording: Recording) -> list[tuple[FaultPeriod, ...]]:
+    """Return for each lost write the faults that may have lost it. One that ended before the write began is none."""
+    visibility = visibility_of(recording)
+    dated = {loss.write.invoked.index: loss for loss in losses_of(recording)}
+    if visibility.is_guess or not visibility.lost:  # The run shows only that something is lost.
+        return [faults_between(recording, 0, END_OF_TIME)]
+    causes = []
+    for write in sorted(visibility.lost - conflict_losers(recording, visibility), key=lambda each: each.ack_index):
+        sent_ns = write.call.invoked.time
+        loss = dated.get(write.invocation_index)
+        faults = loss.candidates if loss else faults_between(recording, sent_ns, END_OF_TIME)
+        causes.append(tuple(fault for fault in faults if fault.end_ns >= sent_ns))
+    return causes
+
+
+def _why_may_lose(fault: FaultPeriod, recording: Recording) -> str:
+    """Return a clause that names the promise by which this fault may lose data, or "" if there is none."""
+    crash = fault.row.fault
+    return why_loss_is_allowed(crash.stop_kind, recording.info.contract.promises) if isinstance(crash, Crash) else ""
+
+
+# The checks that follow from it.
+
+
+def _excuse(recording: Recording, judged: Judged, why: str) -> None:
+    """Move each failed check that the lost writes explain to `not_applicable`."""
+    for name, result in list(judged.checks.items()):
+        if result.result is not Verdict.FAIL or result.rank is Rank.PROGRESS:
+            continue
+        if remainder := _other_violation(name, result, recording):
+            judged.checks[name] = remainder
+        else:
+            del judged.checks[name]
+            judged.not_applicable[name] = why
+
+
+def _other_violation(name: str, result: CheckResult, recording: Recording) -> CheckResult | None:
+    """Return what a failed check finds apart from the lost writes, or None if it finds nothing else."""
+    if name == DURABILITY:
+        return None
+    if getattr(load_check(name, pattern=recording.info.pattern), "holds_despite_loss", False):
+        return result
+    if recording.info.workload not in KEYED_WORKLOADS:
+        is_only_loss = bool(result.damage) and all("lost-writes" in damage.counted_as for damage in result.damage)
+        return None if is_only_loss else result
+
+    visibility = visibility_of(recording)
+    keys = {write.key for write in visibility.lost | visibility.beside_lost}
+    if all(write.key in keys for write in visibility.writes):
+        return None if result.anomaly and result.damage else result  # No history is left to judge.
+    rows = [kept for row in recording.operations if (kept := _without_keys(row, keys))]
+    remainder = judge_check(name, replace_recording(recording, operations=rows))
+    return None if remainder.result is Verdict.PASS else remainder
+
+
+def _without_keys(row: Operation, keys: set[str]) -> Operation | None:
+    """Return a row of the history without its steps on these keys, or None if it has no others."""
+    if row.f != "txn":
+        return None if str(row.value[0]) in keys else row
+    steps = [step for step in row.value if str(step[1]) not in keys]
+    return replace(row, value=steps) if steps else None
+
+
+def _allowed_stop_before(result: CheckResult, recording: Recording) -> FaultPeriod | None:
+    """Return a stop that may lose data, if a check of the clients' data has failed only after it."""
+    is_about_data = result.rank is not Rank.PROGRESS and recording.info.load.has_clients
+    if not (recording.info.contract.promises and is_about_data and result.result is Verdict.FAIL):
+        return None
+    seen_ns = damage_seen_ns(result, recording) or END_OF_TIME
+    earlier = (fault for fault in Phases.of(recording).faults if fault.start_ns < seen_ns)
+    return next((fault for fault in earlier if _why_may_lose(fault, recording)), None)
+
+
+def _in_doubt(result: CheckResult, stop: FaultPeriod, recording: Recording) -> CheckResult:
+    """Return a failure as unknown, because the run cannot tell whether it follows from a stop that may lose data."""
+    why = f'The fault "{stop.row.name}" may lose data, because {_why_may_lose(stop, recording)}.'
+    doubt = untested(why, Evidence(result.why)).with_advice("To check the data, remove that fault or the promise.")
+    return replace(doubt, rank=result.rank, anomaly=result.anomaly)
