@@ -39,6 +39,7 @@ def judged(store):
             row.fault = row.fault.model_copy(update={"adaptive": is_default_plan})
         recording.faults.sort(key=lambda row: row.time)
         checks = [*promised_checks(recording.info.workload, recording.info.contract.promises), *more_checks]
+        checks.append("durability")
         verdict = judge(recording, ExpectTable(), checks, measure_all(recording))
         return store(builder, msgspec.to_builtins(verdict))
 
@@ -162,8 +163,8 @@ def test_saving_at_a_stop_is_advised_only_if_a_clean_stop_has_kept_the_data(judg
 @pytest.mark.parametrize(
     ("operations", "promise", "crash_keys", "verdict"),
     [
-        (LOST_IN_CRASH, "no-durability", {"signal": "TERM"}, "unknown"),
-        (LOST_IN_CRASH, "saves-at-stop", {}, "unknown"),
+        (LOST_IN_CRASH, "no-durability", {"signal": "TERM"}, "pass"),
+        (LOST_IN_CRASH, "saves-at-stop", {}, "pass"),
         (LOST_IN_CRASH, "saves-at-stop", {"signal": "TERM"}, "fail"),
         (LOST_IN_CRASH, "no-fsync", {}, "fail"),
         (LOST_IN_PARTITION, "no-durability", {}, "fail"),

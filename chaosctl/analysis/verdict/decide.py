@@ -55,7 +55,7 @@ def judge(
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
         checks=checks,
-        not_applicable=not_applicable,
+        not_applicable=dict(not_applicable),
         thresholds=thresholds,
         **explain(verdict, grounds, remark, expect, recording)._asdict(),
     )

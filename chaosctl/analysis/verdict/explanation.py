@@ -19,7 +19,8 @@ class VerdictGrounds(NamedTuple):
     checks: dict[str, CheckResult]
     thresholds: list[ThresholdResult]
     gaps: list[CoverageGap]
-    not_applicable: dict[str, str]
+    not_applicable: Mapping[str, str] = {}
+    """The checks that only an accepted loss has violated."""
 
 
 class VerdictReason(NamedTuple):

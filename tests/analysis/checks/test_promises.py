@@ -7,6 +7,7 @@ import pytest
 
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.support.units import NS_PER_S
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 
@@ -49,12 +50,23 @@ def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, as_cache, as_eve
     assert judge_check("eventual-reads", parse_store_history(text)).result == as_eventual_store
 
 
-@pytest.mark.parametrize(("shares_database", "lost"), [(False, 0), (True, 1)])
-def test_the_check_and_the_metric_agree_on_a_lost_write(shares_database, lost):
+@pytest.mark.parametrize(
+    ("text", "shares_database", "verdict"),
+    [
+        ("w1 w2@n2 R1 R1@n2", False, "pass"),  # The write of 2 has lost a conflict.
+        ("w1 w2@n2 R1 R1@n2", True, "fail"),
+        ("w1 w2 R1 R1@n2", False, "fail"),
+        ("w1 R R@n2", False, "fail"),  # Nobody else wrote this key.
+    ],
+)
+def test_an_eventual_store_may_lose_only_the_loser_of_a_conflict(text, shares_database, verdict):
     info = {"workload": "key-value", "promises": ("eventual",), "shares_database": shares_database}
-    recording = parse_store_history("w1 w2@n2 R1 R1@n2", **info)
-    assert len(lost_writes(recording).writes) == lost
-    assert judge_check("eventual-reads", recording).result == ("fail" if lost else "pass")
+    recording = parse_store_history(text, **info)
+    for row in recording.operations:
+        row.time += 10 * NS_PER_S * row.final  # The replicas have had time to settle.
+    assert lost_writes(recording).lost_count == 1
+    assert judge_check("durability", recording).result == verdict
+    assert judge_check("eventual-reads", recording).result == verdict
 
 
 @pytest.mark.parametrize(

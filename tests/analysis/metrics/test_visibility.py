@@ -133,11 +133,11 @@ DATA_TYPES = {
         after_first={},
     ),
     "shop": DataType(
-        writes=successful_steps("order", {"number": 1}, {"number": 2}, {"number": 3}),
+        writes=successful_steps("order", *({"number": number, "item": 0} for number in (1, 2, 3))),
         read="books",
         request=None,
-        after_all=[[1], [2], [3]],
-        after_first=[[1]],
+        after_all=[[number, 0, "filled"] for number in (1, 2, 3)],
+        after_first=[[1, 0, "filled"]],
     ),
 }
 
@@ -158,7 +158,7 @@ def test_late_writes_are_stale_but_not_lost(workload):
 def test_each_write_that_a_final_read_lacks_is_lost(workload):
     writes, read, request, after_all, after_first = DATA_TYPES[workload]
     run = run_of_steps(workload, *writes, (f"{read}@n2!", request, after_first), (f"{read}!", request, after_all))
-    if workload in ("key-value", "txn-rw-register"):  # n2 is read at once, so it may only be behind n1.
+    if workload != "kafka":  # n2 is read at once, so it may only be behind n1.
         assert measure(run, "lost-writes") == at_least(0)
         run = run_of_steps(workload, *writes, (f"{read}@n2!", request, after_first), (f"{read}!", request, after_first))
     assert measure(run, "lost-writes") == (at_least(2) if "counter" in workload else 2)
@@ -198,7 +198,7 @@ def test_a_later_write_does_not_hide_what_a_register_forgot():
 def test_an_append_missing_before_a_later_one_is_lost():
     steps = successful_steps("txn", [["append", 0, 1]], [["append", 0, 2]], [["r", 0, [2]]])
     steps += successful_steps("txn!", [["r", 1, None]])
-    assert measure(run_of_steps("txn-list-append", *steps), "lost-writes") == 1
+    assert measure(run_of_steps("txn-list-append", *steps), "lost-writes") == at_least(1)
 
 
 @pytest.mark.parametrize(

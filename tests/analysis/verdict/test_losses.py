@@ -49,8 +49,8 @@ def summary(miss):
         ("n1=7 n2:7 A n2:6 B n1!6 n2!6", [(7, 3, "A")]),
         ("n1=7 A n2:6 n3:6 B n2!6 n3!6", [(7, 3, "A")]),
         ("n1:6 n1=7 A n2:6 B n2!6", [(7, 3, "A")]),  # Nobody read n1 after the write.
-        ("n1=7 A n2:6 B n1:7 C n2!6 n1!7", [(7, 2, "A")]),  # The replicas have diverged.
-        ("n1=7 A n2:6 n1:6 B n1:7 C n2!6 n1!7", [(7, 2, "A")]),
+        ("n1=7 A n2:6 B n1:7 C n1:7 n2!6 n1!7", [(7, 2, "A")]),  # The replicas have diverged.
+        ("n1=7 A n2:6 n1:6 B n1:7 C n1:7 n2!6 n1!7", [(7, 2, "A")]),
         ("n1=7 A n1:6 B | C | n1!6", [(7, 2, "AB")]),
         ("n1=7 A | B | n1!6", [(7, 5, "AB")]),
         ("n1=7 A n1:6 n1=8 n1:8 B n1!6", [(7, 2, "A"), (8, 6, "B")]),

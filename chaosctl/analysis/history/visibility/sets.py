@@ -12,7 +12,7 @@ the operations of one workload.
 from bisect import bisect_right
 from itertools import accumulate
 
-from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
+from chaosctl.analysis.history.calls import calls_of, successful_calls
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.visibility.accesses import (
@@ -113,7 +113,9 @@ def compare_account(recording: Recording) -> Visibility:
     """Compare the statements and balances of an account with its entries: deposits and withdrawals."""
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
     writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
-    statements = [_read_of_rows(call) for call in successful_calls(recording, "statement")]
+    statements = []
+    for call in successful_calls(recording, "statement"):
+        statements.append(Read(call, ONLY_KEY, [number for number, _change in call.result]))
     visibility = _compare_elements(writes, statements)
 
     visibility.reads += _balance_reads(recording, acknowledged_by_key(writes)[ONLY_KEY])
@@ -123,8 +125,13 @@ def compare_account(recording: Recording) -> Visibility:
 
 def compare_shop(recording: Recording) -> Visibility:
     """Compare the `books` of a shop, an operation that lists the recorded orders, with the acknowledged orders."""
-    writes = [Write(call, ONLY_KEY, call.result["number"]) for call in successful_calls(recording, "order")]
-    books = [_read_of_rows(call) for call in successful_calls(recording, "books")]
+    orders = successful_calls(recording, "order")
+    writes = [Write(call, ONLY_KEY, call.result["number"]) for call in orders]
+    ordered = {(call.result["number"], call.result["item"]) for call in orders}
+    books = []
+    for call in successful_calls(recording, "books"):
+        numbers = [number for number, item, _status in call.result if (number, item) in ordered]
+        books.append(Read(call, ONLY_KEY, numbers))
     return _compare_elements(writes, books)
 
 
@@ -167,11 +174,6 @@ def _balance_reads(recording: Recording, acknowledged_writes: list[Write]) -> li
         missed = [write for write in earlier_writes if indexes[write] > index]
         reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
     return reads
-
-
-def _read_of_rows(call: Call) -> Read:
-    """Return the read of a statement or of the books. Each row starts with the number of its entry or order."""
-    return Read(call, ONLY_KEY, [row[0] for row in call.result])
 
 
 def _compare_elements(writes: list[Write], reads: list[Read]) -> Visibility:

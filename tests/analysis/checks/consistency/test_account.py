@@ -22,7 +22,7 @@ def parse_account(operations: str, *statements: list[list[int]], events: str = "
     =>3/120      a read of the balance
     &...         starts together with the previous operation
     """
-    run = RecordingBuilder(events, options={"opening": 100})
+    run = RecordingBuilder(events, workload="account", options={"opening": 100})
     start_ms = 0
     for step, text in enumerate(operations.split(), start=1):
         if not text.startswith("&"):
@@ -55,7 +55,6 @@ def parse_request(text: str) -> tuple[str, dict[str, int] | None]:
         ("1:+20>1/120 2:-5>2/115", [[[1, 20], [2, -5]]], "pass"),
         ("1:+20>1/120 2:-5>2/115", [[[1, 20]]], "fail"),  # Lost.
         ("1:+20>1/120 2:-5>2/115", [[[1, 20], [2, -5]], [[1, 20]]], "fail"),  # One node has lost it.
-        ("1:+20>1/120", [[[1, 19]]], "fail"),  # Kept, with another amount.
         ("1:+20>1/120 2:-5?", [[[1, 20]]], "pass"),  # Entry 2 was not acknowledged.
         ("1:+20>1/120 2:-5!abort", [[[1, 20]]], "pass"),
         ("1:+20>1/120", [], "unknown"),
@@ -69,11 +68,11 @@ def test_acknowledged_entries_are_in_every_statement(operations, statements, ver
 def test_loss_evidence_names_the_nodes():
     events = "@300 n2 discarded term=7 numbers=[2]"
     result = parse_account("1:+20>1/120 2:-5>2/115", [[1, 20]], events=events).check("durability")
-    assert result.why == "1 acknowledged account entry is missing from the final ledger."
+    assert result.why == "1 acknowledged write is lost."
     assert [evidence.text.partition(" at ")[0] for evidence in result.evidence] == [
-        "n1 acknowledged withdrawal 2",
-        "n2 adopted the account of another node and discarded 1 entry of its own",
-        "n1 returned the final ledger with 1 entry",
+        "n1 acknowledged withdraw 2",
+        "n2 adopted the data of another node, and discarded writes of its own",
+        "n1 returned a result without withdraw 2",
     ]
 
 
@@ -108,6 +107,7 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
         ("1:+20>2/115 &2:-5>1/95", [[[2, -5], [1, 20]]], "pass"),  # Concurrent entries.
         ("1:+20>2/115 2:-5>1/95", [[[2, -5], [1, 20]]], "fail"),  # Against the real-time order.
         ("1:+20>1/120 =>0/100", [[[1, 20]]], "fail"),  # A stale balance.
+        ("1:+20>1/120", [[[1, 19]]], "fail"),  # Kept, with another amount.
         ("1:+20>1/120 2:-5>2/115", [[[1, 20], [2, -6]]], "fail"),  # Another balance than the statement's.
         ("1:+20>1/120", [[[1, 20], [1, 20]]], "fail"),  # Applied twice.
         ("1:+20>1/120 2:-5!abort", [[[1, 20], [2, -5]]], "fail"),  # Refused, but applied.

@@ -20,7 +20,7 @@ def shop_run(
     orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None
 ) -> RecordingBuilder:
     """Parse orders: `1:0` is order 1 for item 0, and `2:0?` is indeterminate. Final reads are given per node."""
-    run = RecordingBuilder(placement=PLACEMENT, options={"units": 3, "expiry": 0.3})
+    run = RecordingBuilder(workload="shop", placement=PLACEMENT, options={"units": 3, "expiry": 0.3})
     for position, word in enumerate(orders.split()):
         number, _, item = word.rstrip("?").partition(":")
         value = {"number": int(number), "item": int(item)}
