@@ -40,6 +40,8 @@ def judged(store):
         recording.faults.sort(key=lambda row: row.time)
         checks = [*promised_checks(recording.info.workload, recording.info.contract.promises), *more_checks]
         checks.append("durability")
+        contract = msgspec.structs.replace(recording.info.contract, optional_checks=("durability",))
+        recording.info = msgspec.structs.replace(recording.info, contract=contract)
         verdict = judge(recording, ExpectTable(), checks, measure_all(recording))
         return store(builder, msgspec.to_builtins(verdict))
 
@@ -77,7 +79,7 @@ def test_lost_writes_come_before_the_stale_read(judged):
     run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
     summary = summary_of(run)
     assert summary.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
-    assert summary.reasons[1].endswith("The anomaly appeared after split.")
+    assert summary.reasons[1] == "Also failed: linearizable"
     assert "1 acknowledged write lost" in summary.consistency.value
     assert summary.fault.value.startswith("split: ")
     assert summary.rows[0].value in page.render(run)
@@ -172,7 +174,8 @@ def test_saving_at_a_stop_is_advised_only_if_a_clean_stop_has_kept_the_data(judg
 )
 def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, promise, crash_keys, verdict):
     builder = with_faults(history(service(promises=(promise,)), operations), **crash_keys)
-    assert judged(builder, is_default_plan=False).verdict.verdict == verdict
+    result = judged(builder, "no-exceptions", is_default_plan=False).verdict
+    assert result.verdict == verdict, result.why
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ A check stops at the first wrong answer, which is often a stale read. A reader m
     At least 19 acknowledged writes are lost. n1 acknowledged one of them during isolate-n1.
 """
 
-from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
@@ -19,14 +18,10 @@ from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import plural
 
 
-def loss_sentence(run: StoredRun, explained: CheckResult) -> str:
-    """Return how many acknowledged writes are lost, and where and when if that is known.
-
-    Return "" if no write is lost. `explained` is the failed check that the report explains. If that explanation is
-    already about lost writes, the result is "" as well.
-    """
+def loss_sentence(run: StoredRun) -> str:
+    """Return how many acknowledged writes are lost, and where and when if that is known, or "" if none is."""
     lost = overall_value(run, "lost-writes")
-    if lost is None or not lost.value or explained.tells_loss:
+    if lost is None or not lost.value:
         return ""
     count = int(lost.value)
     at_least = "At least " if lost.is_lower_bound else ""

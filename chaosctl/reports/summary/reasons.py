@@ -7,6 +7,7 @@
 
 from collections.abc import Iterator
 
+from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -181,19 +182,7 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     """
     unmet = [threshold for threshold in verdict.thresholds if threshold.result == "fail"]
     if failed:
-        check = verdict.checks[failed[0]]
-        is_loss_forbidden = any(
-            anomaly.check and anomaly.counted_as == "lost-writes" for anomaly in found_anomalies(run)
-        )
-        loss = loss_sentence(run, check) if is_loss_forbidden else ""
-        if loss:
-            yield loss
-        has_other_cause = loss and _blames_another_fault(check, run.recording)
-        yield (
-            f"Also failed, with another cause: {failed[0]}: {check.why}"
-            if has_other_cause
-            else f"{failed[0]}: {check.why}"
-        )
+        yield from _why_check_failed(run, failed[0], verdict.checks[failed[0]])
     elif unmet:
         yield unmet_threshold(run, unmet[0])
         yield from (evidence.text for evidence in unmet[0].evidence)
@@ -203,6 +192,19 @@ def _why_failed(run: StoredRun, verdict: VerdictDocument, failed: list[str]) -> 
     if len(names) > 1:
         others = dict.fromkeys(names[1:])
         yield f"Also failed: {', '.join(others)}"
+
+
+def _why_check_failed(run: StoredRun, name: str, check: CheckResult) -> Iterator[str]:
+    is_loss_forbidden = any(anomaly.check and anomaly.counted_as == "lost-writes" for anomaly in found_anomalies(run))
+    loss = loss_sentence(run) if is_loss_forbidden else ""
+    if loss and name == DURABILITY:
+        yield f"{name}: {loss}"
+    elif not loss or check.tells_loss:
+        yield f"{name}: {check.why}"
+    elif _blames_another_fault(check, run.recording):
+        yield from (loss, f"Also failed, with another cause: {name}: {check.why}")
+    else:
+        yield from (loss, f"{name}: {check.why}")
 
 
 def _blames_another_fault(check: CheckResult, recording: Recording) -> bool:

@@ -5,15 +5,17 @@ a fault is most likely to lose go to keys of their own. Those are the writes nex
 the start or the end of a fault, or the moment when restarted nodes are ready.
 
     fault                        |------ n2 is down ------|-- n2 starts --|
-    writes    c c c c . . . c c c c c c c c . . . . c c c c c c c c c c c c c c c c . . . .
+    writes    c c c c . . . c c c c c c c c . . . . c c c c c c c c c c c c c c c c . . . . c . . .
 
-Here `c` is a write to a canary key, and `.` is a write to one of the file's `keys`. Only the key of a write changes, so
-the rate and the mix of operations stay as the file says. The file's keys stay in use, because other bugs need
-contention.
+Here `c` is a write to a canary key, and `.` is a write to one of the file's `keys`. A sample of the other writes gets
+canary keys too, because a crash can also lose what was written long before it, such as during a snapshot.
 
-Canaries come in *batches*. A new batch begins at each change, and whenever the number of writes since that change has
-doubled. Clients overwrite only the keys of the current batch, and only if it is full. So a long series of writes, such
-as during a slow start, needs few keys, and leaves data of every age.
+Only the key of a write changes, so the rate and the mix of operations stay as the file says. The file's keys stay in
+use, because other bugs need contention.
+
+The canaries near a change come in *batches*. A new batch begins at each change, and whenever the number of writes
+since that change has doubled. Clients overwrite only the keys of the current batch, and only if it is full. So a long
+series of writes, such as during a slow start, needs few keys, and leaves data of every age.
 """
 
 from collections import deque
@@ -28,6 +30,9 @@ DEFAULT_LIMIT = 100
 
 BATCH_SIZE = 4
 """How many acknowledged writes on each side of a change get a canary key."""
+
+SAMPLE_INTERVAL = 8
+"""Away from changes, one in this many writes gets a canary key, while at least half of the limit is left."""
 
 MAX_SHARE = 0.75
 """However many faults a run has, the file's keys get the rest of the writes."""
@@ -59,6 +64,7 @@ class Canaries:
         self._new_key = new_key
 
         self._all: set[object] = set()
+        self._samples: set[int] = set()
         self._unread: dict[int, None] = {}  # An ordered set: those written since they were last read back.
         self._batch: deque[int] = deque()  # The least recently written first.
         self._acknowledged_since_change = 0
@@ -85,6 +91,8 @@ class Canaries:
         if key not in self.keys:
             self.keys.append(key)
         self._unread[key] = None
+        if key in self._samples:
+            return
         if key not in self._batch:
             self._batch.append(key)
         self._acknowledged_since_change += 1
@@ -99,10 +107,17 @@ class Canaries:
         if self.outlook is None:
             return None
         self._load_writes += 1
-        if not self._is_near_change() or self._diverted_writes + 1 > MAX_SHARE * self._load_writes:
+        if self._diverted_writes + 1 > MAX_SHARE * self._load_writes:
+            return None
+        if self._is_near_change():
+            key = self._take_key()
+        elif self._load_writes % SAMPLE_INTERVAL == 0 and 2 * len(self._unread) < self._limit:
+            key = self._take_new_key()
+            self._samples.add(key)
+        else:
             return None
         self._diverted_writes += 1
-        return self._take_key()
+        return key
 
     def key_for_read(self) -> int | None:
         """Return a recent canary key for every second read near a change, and otherwise None.
@@ -136,7 +151,12 @@ class Canaries:
             return self._batch[-1]
         if len(self._unread) >= self._limit:  # We could not read back another key, so an old one gives way.
             self._turn += 1
-            return list(self._unread)[self._turn % len(self._unread)]
+            key = list(self._unread)[self._turn % len(self._unread)]
+            self._samples.discard(key)
+            return key
+        return self._take_new_key()
+
+    def _take_new_key(self) -> int:
         key = self._new_key()
         self._all.add(key)
         return key
@@ -150,7 +170,7 @@ class Canaries:
         """
         if not self._limit:
             return []
-        old_keys = [key for key in self.keys if key not in self._unread]
+        old_keys = [key for key in self.keys if key not in self._unread and key not in self._samples]
         keys = []
         for number in range(count):
             keys.append(old_keys.pop() if number % 2 and old_keys else self._take_key())
