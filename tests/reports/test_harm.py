@@ -163,19 +163,19 @@ def test_saving_at_a_stop_is_advised_only_if_a_clean_stop_has_kept_the_data(judg
 
 
 @pytest.mark.parametrize(
-    ("operations", "promise", "crash_keys", "verdict"),
+    ("operations", "promise", "crash_keys", "is_allowed"),
     [
-        (LOST_IN_CRASH, "no-durability", {"signal": "TERM"}, "pass"),
-        (LOST_IN_CRASH, "saves-at-stop", {}, "pass"),
-        (LOST_IN_CRASH, "saves-at-stop", {"signal": "TERM"}, "fail"),
-        (LOST_IN_CRASH, "no-fsync", {}, "fail"),
-        (LOST_IN_PARTITION, "no-durability", {}, "fail"),
+        (LOST_IN_CRASH, "no-durability", {"signal": "TERM"}, True),
+        (LOST_IN_CRASH, "saves-at-stop", {}, True),
+        (LOST_IN_CRASH, "saves-at-stop", {"signal": "TERM"}, False),
+        (LOST_IN_CRASH, "no-fsync", {}, False),
+        (LOST_IN_PARTITION, "no-durability", {}, False),
     ],
 )
-def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, promise, crash_keys, verdict):
+def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, promise, crash_keys, is_allowed):
     builder = with_faults(history(service(promises=(promise,)), operations), **crash_keys)
-    result = judged(builder, "no-exceptions", is_default_plan=False).verdict
-    assert result.verdict == verdict, result.why
+    result = judged(builder, is_default_plan=False).verdict
+    assert (list(result.not_applicable) if is_allowed else result.violated) == ["linearizable", "durability"]
 
 
 @pytest.mark.parametrize(
