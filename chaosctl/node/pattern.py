@@ -11,7 +11,7 @@ bugs. And a pattern may support *backends*: real servers, such as PostgreSQL, th
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Annotated, Any, ClassVar, Literal, NamedTuple, get_args
 
@@ -106,10 +106,10 @@ STANDBY_WORDS = {"primary": "leader", "backup": "standby"}
 
 
 class Mode(NamedTuple):
-    """A condition under which an option has an effect: another `option` must have this `value`.
+    """A condition on a pattern's options: `option` must have this `value`.
 
     For example, `only_in = {"lag": Mode("mode", "asynchronous")}` says that `lag` matters only in asynchronous mode.
-    Without a `value`, the other option must merely be switched on, that is, not be 0.
+    Without a `value`, the option must merely be switched on, that is, not be 0.
     """
 
     option: str
@@ -124,7 +124,10 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     """Options of a pattern with their defaults. The text below each option says what it does."""
 
     only_in: ClassVar[Mapping[str, Mode]] = {}
-    """The options that have an effect only in one mode. An experiment may not change them in any other."""
+    """The options that have an effect only in one mode. An experiment may not change them in any other.
+
+    If the option that chooses the mode is listed here too, both modes are needed.
+    """
 
     allows_any_quorums: ClassVar[bool] = False
     """Whether an experiment may choose `quorums` that do not overlap, to see what that costs."""
@@ -139,7 +142,14 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     @classmethod
     def idle_names(cls, given: Mapping[str, Any]) -> list[str]:
         """Return the options that have no effect if an experiment gives these values."""
-        return [name for name, mode in cls.only_in.items() if not mode.is_chosen(cls(**given))]
+        return [name for name in cls.only_in if cls(**given).missing_mode(name)]
+
+    def missing_mode(self, name: str) -> Mode | None:
+        """Return the mode that the option `name` needs and that is not chosen, or None if the option has an effect."""
+        mode = self.only_in.get(name)
+        if mode is None or not mode.is_chosen(self):
+            return mode
+        return self.missing_mode(mode.option)
 
     def quorums(self, usual: int) -> tuple[int, int]:
         """Return the quorum sizes for an election and for a decision (Paxos: phases 1 and 2), by default `usual`."""
@@ -322,9 +332,26 @@ class Pattern:
     swarm: Mapping[str, Sequence[Any]] = field(default_factory=dict)
     """Values that `explore` tries for keys that the file leaves unset: `{"system.options.batch": [1, 200]}`."""
 
+    # What an option changes about all of the above.
+
+    in_mode: Mapping[Mode, Mapping[str, Any]] = field(default_factory=dict)
+    """For a mode that makes other promises than the default, the fields that have another value there.
+
+    An example is `{Mode("failover", "automatic"): {"tolerates": ("crash-all",)}}`. A mode cannot change the roles, the
+    workloads or the options, because the loader needs those before it knows the mode.
+    """
+
     def __post_init__(self) -> None:
         if unknown := [name for name in self.tolerates if name not in get_args(Tolerated)]:
             raise ValueError(f'tolerates: unknown fault "{unknown[0]}". Valid: {", ".join(get_args(Tolerated))}.')
+
+    def with_options(self, given: Mapping[str, Any]) -> "Pattern":
+        """Return the pattern as it is in the modes that these valid options choose. See `in_mode`."""
+        pattern = self
+        for mode, fields in self.in_mode.items():
+            if mode.is_chosen(self.options(**given)):
+                pattern = replace(pattern, **fields)
+        return pattern
 
     @cached_property
     def invariants_by_name(self) -> dict[str, Invariant]:

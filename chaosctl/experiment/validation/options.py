@@ -152,7 +152,8 @@ def _without_idle_options(
     idle = [name for name in given if options[name] != getattr(struct(), name)]  # The reference spells out defaults.
     overrides = diagnostics.override_by_path
     for name in idle:
-        mode = struct.only_in[name]
+        mode = struct(**options).missing_mode(name)
+        assert mode is not None, "that is why the option is idle"
         if (*path, name) in overrides or (*path, mode.option) not in overrides:
             needed = f"`{mode.option}` above 0" if mode.value is None else f"{mode.option} = {toml_text(mode.value)}"
             problem = f"has an effect only with {needed}. Set that, or remove this key."

@@ -74,7 +74,7 @@ class PatternSubject(Subject):
     def __init__(self, experiment: PatternExperiment) -> None:
         system = experiment.system
         self._name = system.pattern
-        pattern = load_pattern(self._name)
+        pattern = load_pattern(self._name).with_options(system.options)
         super().__init__(experiment, pattern)
         if experiment.cpu:
             self.make_router = partial(CpuRouter, experiment.cpu)
