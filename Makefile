@@ -115,7 +115,10 @@ soak: $(VENV)/.developer  ## 2,000 seeds of each pattern, and as many single fau
 	status=0; for each in $$($(BIN)/python -c 'from chaosctl.patterns import PATTERNS; print(*PATTERNS)'); do \
 		file=tests/soak/$$each.toml; [ -e $$file ] || file=tests/soak/any.toml; \
 		$(BIN)/chaosctl explore --seeds $(SEEDS) --set system.pattern=$$each $$file || status=1; \
-	done; exit $$status
+	done; \
+	$(BIN)/chaosctl explore --seeds $(SEEDS) --set system.pattern=primary-backup --set system.options.failover=automatic \
+		tests/soak/any.toml || status=1; \
+	exit $$status
 
 versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.
 	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -c $(LOCK) -e '.[dev]' || exit 1; done

@@ -63,7 +63,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "主备 备机": ("leader-workers/hot-", "leader-workers/cold-", "primary-backup/"),
     "热备 hot-standby": ("leader-workers/hot-",),
     "冷备 cold-standby": ("leader-workers/cold-",),
-    "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic"),
+    "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic", "primary-backup/automatic-"),
     "手动切换": ("leader-workers/hot-manual", "leader-workers/cold-manual"),
     # Crash, outage, node failure.
     "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "takeover/", "transactions/"),

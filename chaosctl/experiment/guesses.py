@@ -101,6 +101,7 @@ DESIGNS = {
     "async-replication": ("primary-backup", "mode", "asynchronous"),
     "asynchronous-replication": ("primary-backup", "mode", "asynchronous"),
     "synchronous-replication": ("primary-backup", "mode", "synchronous"),
+    "no-partition": ("primary-backup", "failover", "automatic"),
     "phi-accrual": ("failure-detector", "detector", "phi-accrual"),
 }
 """The designs that are a pattern with one option."""

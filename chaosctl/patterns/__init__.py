@@ -18,7 +18,6 @@ PATTERNS: dict[str, str] = {
     "single": "chaosctl.patterns.replication.single:SINGLE",
     "quorum-register": "chaosctl.patterns.replication.quorum_register:QUORUM_REGISTER",
     "primary-backup": "chaosctl.patterns.replication.primary_backup:PRIMARY_BACKUP",
-    "no-partition": "chaosctl.patterns.replication.no_partition:NO_PARTITION",
     "txn-store": "chaosctl.patterns.transactions.txn_store:TXN_STORE",
     "eventual": "chaosctl.patterns.replication.eventual:EVENTUAL",
     "multi-paxos": "chaosctl.patterns.consensus.multi_paxos:MULTI_PAXOS",

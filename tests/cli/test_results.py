@@ -113,7 +113,7 @@ def parse_cell(cell: str) -> float | str:
     return float(number) if number[0].isdigit() else cell
 
 
-STORES = ("multi-paxos", "quorum-register", "primary-backup", "single", "no-partition", "eventual")
+STORES = ("multi-paxos", "quorum-register", "primary-backup", "single", "automatic-failover", "eventual")
 """The columns of the table that compares stores during a partition."""
 
 
@@ -136,7 +136,7 @@ def test_consistent_stores_are_unavailable_on_a_side(store, majority_percent, mi
 
 def test_no_store_is_both_consistent_and_available():
     assert len(read_table("cap/{")["verdict"]) == len(STORES)
-    for store in ("no-partition", "eventual"):
+    for store in ("automatic-failover", "eventual"):
         assert store_results(store)["verdict"] == "fail"
         assert store_results(store)["lost writes"] > 0
 

@@ -61,6 +61,7 @@ MEANINGS = [
     (system('pattern = "paxos"; proposers = 2'), system('pattern = "paxos"; roles.proposer = 2')),
     (system('pattern = "cp-store"; ndoes = 5'), system('pattern = "multi-paxos"; nodes = 5')),
     (system('pattern = "cold-standby"'), system('pattern = "leader-workers"; options.standby = "cold"')),
+    (system('pattern = "no-partition"'), system('pattern = "primary-backup"; options.failover = "automatic"')),
     (system('pattern = "election"; algorithm = "ring"'), system('pattern = "ring"')),
     (system('pattern = "lease"; ttl = "1s"'), system('pattern = "lease"; options.duration = "1s"')),
     (

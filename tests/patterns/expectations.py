@@ -93,13 +93,6 @@ EXPECTATIONS = {
         node_loss=NodeLoss.OUTAGE,
         rare_events=("stepped_down",),
     ),
-    "no-partition": Expectations(
-        latencies_ms=PRIMARY_BACKUP,
-        node_loss=NodeLoss.FAILOVER,
-        rare_events=("went_alone",),
-        verdicts={"partition": "fail", "long-delay": "fail"},
-        loses_writes_under=("partition", "long-delay"),
-    ),
     "quorum-register": Expectations(
         # Every node asks a majority, and then writes to one. What a read writes back is on disk already.
         latencies_ms={"read": {CLIENT + 2 * TRIP}, "write": {CLIENT + 2 * TRIP + SYNC}},
@@ -207,6 +200,15 @@ EXPECTATIONS = {
         cost="partially committed",
     ),
 }
+
+AUTOMATIC_FAILOVER = Expectations(
+    latencies_ms=PRIMARY_BACKUP,
+    node_loss=NodeLoss.FAILOVER,
+    rare_events=("went_alone",),
+    verdicts={"partition": "fail", "long-delay": "fail"},
+    loses_writes_under=("partition", "long-delay"),
+)
+"""For `primary-backup` with `failover = "automatic"`, which behaves like a pattern of its own."""
 
 REFUSALS_BY_STATE = {
     "a newer term has begun",

@@ -8,7 +8,7 @@ import pytest
 
 from tests.patterns.runs import Table, with_faults, with_script
 
-STORES = ("single", "quorum-register", "primary-backup", "no-partition", "multi-paxos", "raft")
+STORES = ("single", "quorum-register", "primary-backup", "multi-paxos", "raft")
 
 EXPERIMENT = """
 name = "late-copy"

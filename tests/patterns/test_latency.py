@@ -12,7 +12,16 @@ import pytest
 from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.support.units import NS_PER_MS
-from tests.patterns.expectations import CLIENT, EXPECTATIONS, HOP, LOCAL_READ, REPLICATED, SYNC, TRIP
+from tests.patterns.expectations import (
+    AUTOMATIC_FAILOVER,
+    CLIENT,
+    EXPECTATIONS,
+    HOP,
+    LOCAL_READ,
+    REPLICATED,
+    SYNC,
+    TRIP,
+)
 
 # The rate is no divisor of any timer, so that operations arrive at all moments between two heartbeats.
 NO_FAULTS = f"""
@@ -65,6 +74,7 @@ def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate
     [
         ("raft", "system.nodes=1", {"read": {CLIENT}, "write": {CLIENT + SYNC}}),
         ("raft", "system.nodes=5", EXPECTATIONS["raft"].latencies_ms),
+        ("primary-backup", "system.options.failover='automatic'", AUTOMATIC_FAILOVER.latencies_ms),
         ("multi-paxos", "system.options.lease='2s'", {"read": LOCAL_READ, "write": REPLICATED}),
     ],
 )

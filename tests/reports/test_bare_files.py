@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.patterns import PATTERNS, load_pattern
-from tests.patterns.expectations import EXPECTATIONS, NodeLoss
+from tests.patterns.expectations import AUTOMATIC_FAILOVER, EXPECTATIONS, NodeLoss
 
 CONDITIONS = {
     "none": "",
@@ -47,11 +47,20 @@ def number(text, row):
 @pytest.mark.parametrize("condition", CONDITIONS)
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_census(pattern, condition):
+    check_screen(pattern, condition, EXPECTATIONS[pattern])
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("condition", CONDITIONS)
+def test_census_of_automatic_failover(condition):
+    check_screen("primary-backup", condition, AUTOMATIC_FAILOVER, system='nodes = 3, options.failover = "automatic"')
+
+
+def check_screen(pattern, condition, expected, system="nodes = 3"):
     has_leader = bool(load_pattern(pattern).leader_event)
     faults = [] if condition == "none" else [at_one_second(condition, "leader" if has_leader else "n1")]
-    expected = EXPECTATIONS[pattern]
     verdict = expected.verdicts.get(condition, "pass")
-    text = screen(pattern, *faults, exit_code=EXIT_CODES[verdict])
+    text = screen(pattern, *faults, system=system, exit_code=EXIT_CODES[verdict])
 
     assert expected.cost in text
     reports_lost_writes = bool(re.search(r"acknowledged \w+ lost", text))

@@ -91,7 +91,8 @@ def test_a_fault_that_comes_before_the_first_election_is_named():
 
 def test_heartbeats_stay_shorter_than_a_configured_timeout():
     lengths = plan_of(
-        on_slow_network("no-partition"), overrides=["system.options.suspect=300ms"]
+        on_slow_network("primary-backup"),
+        overrides=["system.options.failover=automatic", "system.options.suspect=300ms"],
     ).subject.timeouts.seconds_by_option
     assert 3 * lengths["heartbeat"] < lengths["suspect"]
 

@@ -16,7 +16,7 @@ from chaosctl.search.sweep.runner import sweep
 from chaosctl.support.errors import ExitCode
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third, has_turn
 from tests.mutants.hunt import soak_of
-from tests.patterns.expectations import EXPECTATIONS
+from tests.patterns.expectations import AUTOMATIC_FAILOVER, EXPECTATIONS
 
 SEED_COUNTS = (30, 100) if IS_FULL else (2,)
 
@@ -30,14 +30,25 @@ and 100 seeds in one of 170."""
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
-    experiment = soak_of(pattern, [] if IS_FULL else ["workload.rate=10"])
+    assert_survives_a_swarm(pattern, [], EXPECTATIONS[pattern], tmp_path)
+
+
+@pytest.mark.scaled
+@pytest.mark.thorough
+def test_automatic_failover_survives_a_swarm(tmp_path):
+    without_operator = ["system.options.failover=automatic", "faults=[]"]
+    assert_survives_a_swarm("primary-backup", without_operator, AUTOMATIC_FAILOVER, tmp_path)
+
+
+def assert_survives_a_swarm(pattern, overrides, expected, tmp_path):
+    experiment = soak_of(pattern, overrides if IS_FULL else [*overrides, "workload.rate=10"])
     for count in SEED_COUNTS[-1:] if has_turn(pattern) else SEED_COUNTS:  # The second sweep resumes the first.
         workers = Pool(run_seed, workers=1)
         state = sweep(
             experiment, SweepOptions(count=count, is_exploration=True), workers, tmp_path, lambda _state: None
         )
         document = as_document(state, {})
-        missing_events = set(EXPECTATIONS[pattern].rare_events).intersection(document["never_occurred"]["events"])
+        missing_events = set(expected.rare_events).intersection(document["never_occurred"]["events"])
         if state.exit_code is ExitCode.PASSED and document["passed"] >= 0.7 * count and not missing_events:
             break
 

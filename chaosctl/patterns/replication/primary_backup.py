@@ -1,4 +1,4 @@
-"""Primary and backup: two copies of a store, and no answer to a client before both have the data.
+"""Primary and backup: two copies of a store, of which the backup takes over if the primary fails.
 
 The primary numbers the writes, saves them, and copies them to the backup. It answers when the backup has them on disk.
 Two nodes cannot tell a crash from a partition. So while either node is away, the store refuses requests, unless an
@@ -13,13 +13,17 @@ A *view* says which server is the primary and which the backup. For example:
 
 P. Alsberg, J. Day, "A Principle for Resilient Sharing of Distributed Resources" (1976); views are numbered as in N.
 Budhiraja, K. Marzullo, F. Schneider, S. Toueg, "The Primary-Backup Approach" (1993). Messages may be lost, late,
-doubled or out of order, and a node comes back from a crash with what it synced. In mode "synchronous" the store is
+doubled or out of order, and a node comes back from a crash with what it synced. With the default options the store is
 linearizable, also in partitions, and whatever the operator orders. Only the backup of a view can be promoted, and only
 a primary without a backup can take one, so each view has one primary.
 
-In mode "asynchronous", the primary answers first and copies later. A promotion then loses the writes that were not
-copied yet; the old primary counts them when it returns (event `discarded`). In no_partition.py, the servers promote
-themselves, which is wrong in a partition.
+Two options give up that guarantee. An old primary may then have acknowledged writes that the new one lacks, and counts
+them when it returns (event `discarded`):
+
+- In mode "asynchronous", the primary answers first and copies later, so a failover loses what was not copied yet.
+- With failover "automatic", a copy that hears nothing from the other one goes on alone, so nobody has to act after a
+  crash. Like section 8.3 of Budhiraja et al., this assumes that messages always arrive in time. In a partition, both
+  copies go on alone and acknowledge writes (*split brain*), and afterwards the writes of one copy are lost.
 """
 
 from collections.abc import Mapping, Sequence
@@ -49,6 +53,7 @@ from chaosctl.node.shapes import Countdown, Table, Value
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.client_cards import confirmed_writes
 from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
+from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, Suspicion
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
 # Messages. Clients' messages are in key_value.py.
@@ -116,7 +121,7 @@ class Transfer(Message):
 
 
 class WentAlone(Event):
-    """The backup began a view without the old primary."""
+    """A server began a view without the other copy."""
 
     term: int
 
@@ -168,9 +173,12 @@ class Server(Role["PrimaryBackupOptions"]):
         self.copied_up_to = 0
         self.uncopied = dict(self.entries)
 
+        self.forget_partner()
         self.spawn(self.send_heartbeats)
         if self.options.mode == "asynchronous":
             self.spawn(self.replicate_periodically)
+        if self.options.failover == "automatic":
+            self.spawn(self.watch_partner)
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
@@ -343,9 +351,6 @@ class Server(Role["PrimaryBackupOptions"]):
         elif announce.view > self.view and self.node_id in self.nodes[:2]:
             await self.send(announce.src, Join(view=announce.view))
 
-    def hear_partner(self, node: str | None) -> None:
-        """Do nothing. no_partition.py overrides this method to count the heartbeats of the other copy."""
-
     # Changing the view: one copy goes on alone, and the other joins it again.
 
     operator_commands = {"promote": {}}
@@ -371,6 +376,7 @@ class Server(Role["PrimaryBackupOptions"]):
         self.copied_up_to = 0
         self.uncopied = dict(self.entries)
         self.store.put("view", view)
+        self.forget_partner()
 
     async def on_join(self, join: Join) -> None:
         """Take a backup. From now on, this primary answers nothing that the backup does not have.
@@ -420,6 +426,34 @@ class Server(Role["PrimaryBackupOptions"]):
         self.last_sequence = 0
         self.save(entries)
 
+    # Only with failover "automatic". A copy's *partner* is the other copy.
+
+    async def watch_partner(self) -> None:
+        """Go on alone when the partner is suspected. In a partition, this is wrong.
+
+        `suspicion.node` is None until this server has heard its partner in this view and since its own start. Until
+        then it must not go on alone: the partner may have gone on alone already, with writes that are missing here.
+        """
+        while True:
+            await self.sleep(self.options.heartbeat)
+            assert self.suspicion is not None, "automatic failover has a failure detector"
+            if self.has_partner() and self.suspicion.node is not None and self.suspicion.is_suspected():
+                self.go_alone()
+
+    def has_partner(self) -> bool:
+        """Return whether this node's view is the newest, has both a primary and a backup, and includes this node."""
+        view = self.view
+        return view == self.newest_view and bool(view.backup) and self.node_id in (view.primary, view.backup)
+
+    def hear_partner(self, node: str | None) -> None:
+        """Count a heartbeat of the partner."""
+        if self.suspicion is not None:
+            self.suspicion.hear(node)
+
+    def forget_partner(self) -> None:
+        """Start a failure detector that has heard nobody. Manual failover has none."""
+        self.suspicion = Suspicion(self) if self.options.failover == "automatic" else None
+
     # Only in mode "asynchronous".
 
     async def replicate_periodically(self) -> None:
@@ -445,13 +479,22 @@ def highest_sequence(entries: Entries) -> int:
 # The pattern: options, checks, and what else a run needs to know.
 
 
-class PrimaryBackupOptions(Options, frozen=True):
-    """When the primary confirms a write."""
+AUTOMATIC_FAILOVER = Mode("failover", "automatic")
 
-    only_in: ClassVar = {"lag": Mode("mode", "asynchronous")}
+
+class PrimaryBackupOptions(Options, frozen=True):
+    """When the primary acknowledges a write, and who decides on a failover.
+
+    Automatic failover treats a timeout as a crash, so a partition leaves two primaries, and the writes of one are lost.
+    The check `election-safety` therefore applies only to manual failover.
+    """
+
+    only_in: ClassVar = {"lag": Mode("mode", "asynchronous"), "detector": AUTOMATIC_FAILOVER, **ONLY_WITH_FIXED}
 
     mode: Literal["synchronous", "asynchronous"] = "synchronous"
     """"synchronous": the primary acknowledges a write when the backup has it. "asynchronous": it does not wait."""
+    failover: Literal["manual", "automatic"] = "manual"
+    """"manual": an operator promotes the backup. "automatic": a replica continues alone when it suspects the other."""
     heartbeat: Interval = 0.03
     """Time between heartbeats."""
     backup_timeout: Timeout = 0.15
@@ -460,17 +503,23 @@ class PrimaryBackupOptions(Options, frozen=True):
     """Time until a node times out a request."""
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""
+    detector: Literal["fixed", "phi-accrual"] = "fixed"
+    """With "automatic": "fixed" suspects a node after a fixed time, and "phi-accrual" adapts to its heartbeats."""
+    suspect: Timeout = 0.3
+    """With "automatic" and "fixed": time without a heartbeat until a node is suspected."""
 
     def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:
-        """Return why the backup does not replace a failed primary by itself."""
+        """Return why the backup does not replace a failed primary by itself, or "" if it does."""
         if len(placement["server"]) == 1:
             return "The primary has no backup."
+        if self.failover == "automatic":
+            return ""
         return f"A backup cannot tell a dead primary from a partition, so it waits for the fault {PROMOTION_FAULT}."
 
 
 PRIMARY_BACKUP = Pattern(
     name="primary-backup",
-    summary="Two replicas that must both acknowledge. An administrator promotes the backup",
+    summary="A primary and its backup, with synchronous or asynchronous replication, and manual or automatic failover",
     roles=AlwaysResponding({"server": Server}),
     workloads=("key-value",),
     checks=("linearizable", "election-safety", "leader-in-the-end", "discarded-for-good"),
@@ -483,5 +532,19 @@ PRIMARY_BACKUP = Pattern(
     broken=Variants("chaosctl.patterns.replication.primary_backup_broken:BROKEN"),
     tolerates=CRASH_RECOVERY,
     client_card=confirmed_writes,
-    remedies={"with synchronous replication": Remedy(["system.options.mode=synchronous"])},
+    remedies={
+        "with synchronous replication": Remedy(["system.options.mode=synchronous"]),
+        "with manual failover": Remedy(["system.options.failover=manual"]),
+    },
+    in_mode={
+        AUTOMATIC_FAILOVER: {
+            "checks": ("linearizable", "leader-in-the-end", "discarded-for-good"),
+            "cost_metrics": {"failover-time": "until a node became primary", "dual-leader-time": "with two primaries"},
+            "tolerates": ("crash-all", "duplicate", "duplicate-request"),  # Even a slow disk can look like a crash.
+            "swarm": {
+                "system.options.detector": ["fixed", "phi-accrual"],
+                "system.options.suspect": ["150ms", "300ms"],
+            },
+        }
+    },
 )

@@ -37,8 +37,28 @@ class AcknowledgesFirst(Server):
         await self.reply(request, ReplicateOk())
 
 
+class AnswersFirst(Server):
+    """Acknowledges a write before the backup has it. A crash in between loses the write."""
+
+    violates = "linearizable"
+
+    async def confirm_write(self, view: View, entries: Entries) -> None:
+        """Return at once."""
+
+
+class KeepsOldCopy(Server):
+    """Rejoins as the backup without catching up. After the next failover, it returns stale values."""
+
+    violates = "linearizable"
+
+    def replace_entries(self, entries: Entries) -> None:
+        """Keep the old data."""
+
+
 BROKEN: dict[str, type[Role]] = {
     "reads-alone": ReadsAlone,
     "no-fence": NoFence,
     "acknowledges-first": AcknowledgesFirst,
+    "answers-first": AnswersFirst,
+    "keeps-old-copy": KeepsOldCopy,
 }

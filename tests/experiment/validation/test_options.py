@@ -13,7 +13,9 @@ from chaosctl.support.errors import BadInput
 CASES = [
     # The pattern, the option, a mode that ignores it, and the mode that uses it.
     ("primary-backup", 'lag = "1s"', "", 'mode = "asynchronous"'),
-    ("no-partition", 'lag = "1s"', "", 'mode = "asynchronous"'),
+    ("primary-backup", 'detector = "phi-accrual"', "", 'failover = "automatic"'),
+    ("primary-backup", 'suspect = "1s"', "", 'failover = "automatic"'),
+    ("primary-backup", 'suspect = "1s"', 'failover = "automatic"\ndetector = "phi-accrual"', 'failover = "automatic"'),
     ("failure-detector", "phi = 2.0", "", 'detector = "phi-accrual"'),
     ("failure-detector", 'shift = "1s"', 'detector = "phi-accrual"', 'detector = "nfd-s"'),
     ("leader-workers", 'checkpoint = "1s"', "", 'standby = "cold"'),
@@ -40,6 +42,13 @@ def test_an_option_is_valid_only_in_its_mode(pattern, option, other_mode, its_mo
     assert name in load_with(pattern, option, its_mode).system.options
     with pytest.raises(BadInput, match=rf"modes.toml:5:\d+: system.options.{name}: has an effect only with"):
         load_with(pattern, option, other_mode)
+
+
+def test_error_names_the_missing_one_of_two_modes():
+    with pytest.raises(BadInput, match='only with failover = "automatic"'):
+        load_with("primary-backup", 'suspect = "1s"')
+    with pytest.raises(BadInput, match='only with detector = "fixed"'):
+        load_with("primary-backup", 'suspect = "1s"', 'failover = "automatic"', 'detector = "phi-accrual"')
 
 
 def test_an_override_may_leave_the_mode_of_the_file():

@@ -20,6 +20,7 @@ from chaosctl.patterns.replication.primary_backup import (
     Transfer,
     View,
 )
+from tests.conftest import plan_of
 from tests.patterns.fake_calls import FakeCalls
 
 NODES = ["n1", "n2", "n3"]
@@ -121,9 +122,16 @@ def test_asynchronous_failover_loses_writes(simulate):
 
 
 @pytest.mark.thorough
-def test_automatic_switch_gives_two_leaders_in_a_partition(simulate):
-    split = simulate("no-partition/partition")
-    crashed = simulate("no-partition/crash")
+def test_automatic_failover_gives_two_leaders_in_a_partition(simulate):
+    split = simulate("primary-backup/automatic-partition")
+    crashed = simulate("primary-backup/automatic-crash")
     assert {event["node"] for event in split.events("went_alone")} == {"n1", "n2"}
     assert {event["node"] for event in crashed.events("went_alone")} == {"n2"}
     assert not crashed.violated
+
+
+@pytest.mark.parametrize(("failover", "is_safe"), [("manual", True), ("automatic", False)])
+def test_only_manual_failover_promises_one_primary_in_a_partition(failover, is_safe):
+    plan = plan_of('system.pattern = "primary-backup"', overrides=[f"system.options.failover={failover}"])
+    assert ("election-safety" in plan.subject.with_own_checks([])) == is_safe
+    assert ("partition" in plan.subject.tolerates) == is_safe

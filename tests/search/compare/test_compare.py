@@ -275,7 +275,7 @@ def test_broken_variant_is_expected_to_fail(tmp_path):
 def test_unchecked_property_is_not_shown_as_passed(tmp_path):
     command = run_compare(
         "eventual/partition",
-        "cap/no-partition",
+        "cap/automatic-failover",
         "--seeds",
         1,
         "--results",
