@@ -49,15 +49,17 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
     system = cured.document["system"]
     system.pop("broken", None)
     apply_overrides(cured.document, remedy.settings)
+    pattern = load_pattern(system["pattern"])
     if system["pattern"] != game.file.document["system"]["pattern"]:
         system.pop("roles", None)
-        pattern = load_pattern(system["pattern"])
         placement = game.plan.subject.placement
         roles = pattern.roles.keys() - pattern.optional_roles
         if roles < placement.keys():
             system["nodes"] = [node for node in game.info.nodes if any(node in placement[role] for role in roles)]
         known = pattern.options.__struct_fields__
         system["options"] = {name: value for name, value in system.get("options", {}).items() if name in known}
+    for name in pattern.options.idle_names(system.get("options", {})):
+        system.get("options", {}).pop(name, None)  # Such as `lag`, once replication is synchronous.
     return cured
 
 

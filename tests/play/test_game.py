@@ -396,6 +396,12 @@ def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
         assert card_of(engine).lines == [("170 in the accounts + 30 in flight = 200.", False)]
 
 
+def test_a_remedy_drops_the_options_of_the_mode_that_it_leaves():
+    game = Game("primary-backup/automatic-crash", ["system.options.suspect=200ms"], on_processes=False)
+    cured = with_remedy(game, remedies_of(game)["with manual failover"])
+    assert plan_of_costs(cured).experiment.system.options == {"failover": "manual"}
+
+
 def test_a_broken_variant_is_cured_by_the_correct_protocol():
     with simulating("split-brain", "system.options.rule=majority") as engine:
         assert remedies_of(engine.game) == {}
