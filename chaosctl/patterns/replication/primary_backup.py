@@ -20,7 +20,8 @@ a primary without a backup can take one, so each view has one primary.
 Two options give up that guarantee. An old primary may then have acknowledged writes that the new one lacks, and counts
 them when it returns (event `discarded`):
 
-- In mode "asynchronous", the primary answers first and copies later, so a failover loses what was not copied yet.
+- In mode "asynchronous", the primary answers first and copies each write `lag` later. So a failover loses the writes
+  of the last `lag`: 25 writes, if that is 500 ms and clients write 50 times per second.
 - With failover "automatic", a copy that hears nothing from the other one goes on alone, so nobody has to act after a
   crash. Like section 8.3 of Budhiraja et al., this assumes that messages always arrive in time. In a partition, both
   copies go on alone and acknowledge writes (*split brain*), and afterwards the writes of one copy are lost.
@@ -169,14 +170,16 @@ class Server(Role["PrimaryBackupOptions"]):
         self.last_sequence = highest_sequence(self.entries)
         self.base: int = self.store.get("base", int, 0)  # The last write before this server went on alone.
 
-        # For mode "asynchronous": the last write that the backup has confirmed, and the entries that may be newer.
+        # For mode "asynchronous": the last write that the backup has confirmed, and the entries to send it next.
+        # A primary that restarts does not know what its backup lacks, so it sends all entries.
         self.copied_up_to = 0
-        self.uncopied = dict(self.entries)
+        self.pending: Entries = dict(self.entries) if self.view.backup else {}
 
         self.forget_partner()
         self.spawn(self.send_heartbeats)
         if self.options.mode == "asynchronous":
-            self.spawn(self.replicate_periodically)
+            self.has_pending = self.signal()
+            self.spawn(self.replicate_pending)
         if self.options.failover == "automatic":
             self.spawn(self.watch_partner)
 
@@ -185,7 +188,7 @@ class Server(Role["PrimaryBackupOptions"]):
         if self.node_id not in self.nodes[:2]:
             return {}
         uncopied_count = None
-        if self.is_leading and self.options.mode == "asynchronous":
+        if self.is_leading and self.view.backup and self.options.mode == "asynchronous":
             uncopied_count = self.last_sequence - self.copied_up_to
         return {
             "keys": Table("key/", Entry, lambda entry: entry.value, label="key"),
@@ -231,6 +234,8 @@ class Server(Role["PrimaryBackupOptions"]):
         self.save(entries)
         self.emit(Sequenced(sequence=sequence, key=write.key, value=write.value))
         await self.store.sync("write")
+        if self.options.mode == "asynchronous" and view.backup:
+            self.spawn(self.release_after_lag, view, entries)
         await self.confirm_write(view, entries)
         await self.reply(write, WriteOk())
 
@@ -283,7 +288,7 @@ class Server(Role["PrimaryBackupOptions"]):
         """Save newer entries before the answer. Refuse the primary of another view."""
         if not self.accepts(request):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
-        self.save({row: entry for row, entry in request.entries.items() if self.is_newer(row, entry)})
+        self.save(newer_entries(request.entries, than=self.entries))
         await self.store.sync("copy")
         await self.reply(request, ReplicateOk())
 
@@ -291,14 +296,9 @@ class Server(Role["PrimaryBackupOptions"]):
         """Return whether this message is from the primary of the present view."""
         return request.view == self.view and self.view.backup == self.node_id
 
-    def is_newer(self, row: str, entry: Entry) -> bool:
-        """Return whether this entry is from a later write than the one here. Messages may overtake each other."""
-        return row not in self.entries or entry.sequence > self.entries[row].sequence
-
     def save(self, entries: Entries) -> None:
         """Store these entries, on disk with the next sync."""
         self.entries |= entries
-        self.uncopied |= entries
         self.last_sequence = max(self.last_sequence, highest_sequence(entries))
         for row, entry in entries.items():
             self.store.put(row, entry)
@@ -373,8 +373,8 @@ class Server(Role["PrimaryBackupOptions"]):
         self.step_down("newer-view")
         self.view = view
         self.newest_view = max(view, self.newest_view)
-        self.copied_up_to = 0
-        self.uncopied = dict(self.entries)
+        self.copied_up_to = self.last_sequence  # A new backup starts with all entries.
+        self.pending = {}
         self.store.put("view", view)
         self.forget_partner()
 
@@ -422,7 +422,6 @@ class Server(Role["PrimaryBackupOptions"]):
         for row in self.entries:
             self.store.delete(row)
         self.entries = {}
-        self.uncopied = {}
         self.last_sequence = 0
         self.save(entries)
 
@@ -456,19 +455,32 @@ class Server(Role["PrimaryBackupOptions"]):
 
     # Only in mode "asynchronous".
 
-    async def replicate_periodically(self) -> None:
-        """Send the backup the writes that it has not confirmed."""
+    async def release_after_lag(self, view: View, entries: Entries) -> None:
+        """Hold a write back for `lag`, and then queue it for the backup."""
+        await self.sleep(self.options.lag)
+        if view == self.view:  # The backup of a later view gets all entries in its `Transfer`.
+            self.pending |= newer_entries(entries, than=self.pending)
+            self.has_pending.set()
+
+    async def replicate_pending(self) -> None:
+        """Send the queued writes to the backup, one batch at a time, so that it never has a gap."""
         while True:
-            await self.sleep(self.options.lag)
-            view = self.view
-            if not self.is_leading or not view.backup:
-                continue
-            batch = {row: entry for row, entry in self.uncopied.items() if entry.sequence > self.copied_up_to}
-            self.uncopied = dict(batch)
-            if not batch:
-                continue
-            if await self.replicate(view, batch) is None and view == self.view:  # None means no error.
-                self.copied_up_to = highest_sequence(batch)
+            while not self.pending:
+                self.has_pending.clear()
+                await self.has_pending.wait()
+            view, batch = self.view, self.pending
+            self.pending = {}
+            while view == self.view and self.is_primary():
+                error = await self.replicate(view, batch)
+                if error is None:
+                    self.copied_up_to = max(self.copied_up_to, highest_sequence(batch))
+                    break
+                await self.sleep(self.options.heartbeat)
+
+
+def newer_entries(entries: Entries, than: Entries) -> Entries:
+    """Return the entries that are from later writes than those in `than`. Writes may overtake each other."""
+    return {row: entry for row, entry in entries.items() if row not in than or entry.sequence > than[row].sequence}
 
 
 def highest_sequence(entries: Entries) -> int:
@@ -502,7 +514,7 @@ class PrimaryBackupOptions(Options, frozen=True):
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """Time until a node times out a request."""
     lag: Duration = 0.1
-    """With "asynchronous": how long the primary collects writes before it sends them."""
+    """With "asynchronous": the replication lag. The primary sends each write to the backup this much later."""
     detector: Literal["fixed", "phi-accrual"] = "fixed"
     """With "automatic": "fixed" suspects a node after a fixed time, and "phi-accrual" adapts to its heartbeats."""
     suspect: Timeout = 0.3

@@ -2,7 +2,7 @@
 
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import Role
-from chaosctl.patterns.replication.primary_backup import Entries, Replicate, ReplicateOk, Server, View
+from chaosctl.patterns.replication.primary_backup import Entries, Replicate, ReplicateOk, Server, View, newer_entries
 
 
 class ReadsAlone(Server):
@@ -33,7 +33,7 @@ class AcknowledgesFirst(Server):
         """Answer without a sync."""
         if not self.accepts(request):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"in view {self.view.number}")
-        self.save({row: entry for row, entry in request.entries.items() if self.is_newer(row, entry)})
+        self.save(newer_entries(request.entries, than=self.entries))
         await self.reply(request, ReplicateOk())
 
 

@@ -22,6 +22,7 @@ from chaosctl.patterns.replication.primary_backup import (
 )
 from tests.conftest import plan_of
 from tests.patterns.fake_calls import FakeCalls
+from tests.patterns.runs import with_faults, with_script
 
 NODES = ["n1", "n2", "n3"]
 FIRST_VIEW = View(1, "n1", "n2")
@@ -119,6 +120,42 @@ def test_asynchronous_failover_loses_writes(simulate):
     assert "linearizable" in run.violated
     assert sum(int(event["writes"]) for event in run.events("discarded")) > 0
     assert run.metric("lost-writes") > 0
+
+
+LAGGING_PAIR = """
+duration = "2500ms"
+seed = 1
+system = { pattern = "primary-backup", nodes = 2, options = { mode = "asynchronous", failover = "automatic" } }
+workload = { rate = 50, options = { reads = 0 } }
+"""
+
+
+@pytest.mark.parametrize(("lag_ms", "crash_ms"), [(500, 1010), (500, 1250), (500, 1490), (200, 1010), (0, 1010)])
+def test_failover_loses_lag_times_write_rate_whenever_the_crash_comes(lag_ms, crash_ms, simulate):
+    crash = {"kind": "crash", "target": "n1", "at": f"{crash_ms}ms", "restart_after": "600ms"}
+    run = simulate(LAGGING_PAIR, overrides=[f"system.options.lag={lag_ms}ms", with_faults(crash)])
+    discarded = sum(int(event["writes"]) for event in run.events("discarded"))
+    # Writes come only almost regularly, so each end of the interval may be off by one.
+    assert discarded == pytest.approx(50 * lag_ms / 1000, abs=2)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"kind": "crash", "target": "n1", "at": "500ms", "restart_after": "100ms"},
+        {"kind": "crash", "target": "n2", "at": "500ms", "restart_after": "100ms"},
+        {"kind": "partition", "shape": "isolate", "target": "n2", "at": "500ms", "duration": "300ms"},
+    ],
+    ids=["primary restarts", "backup restarts", "partition"],
+)
+def test_lagging_backup_catches_up_after_a_fault(fault, simulate):
+    writes = [{"at": f"{300 + 40 * key}ms", "node": "n1", "f": "write", "value": [key, 1]} for key in range(5)]
+    reads = [{"at": f"{2000 + 40 * key}ms", "node": "n2", "f": "read", "value": key} for key in range(5)]
+    promotion = {"kind": "operator", "command": "promote", "target": "n2", "at": "1500ms"}
+    options = ["system.options.failover=manual", "system.options.lag=100ms"]
+    run = simulate(LAGGING_PAIR, overrides=[*options, with_script(*writes, *reads), with_faults(fault, promotion)])
+    assert run.verdict == "pass", run.why
+    assert not run.events("discarded")
 
 
 @pytest.mark.thorough
