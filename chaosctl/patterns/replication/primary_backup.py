@@ -520,6 +520,14 @@ class PrimaryBackupOptions(Options, frozen=True):
     suspect: Timeout = 0.3
     """With "automatic" and "fixed": time without a heartbeat until a node is suspected."""
 
+    def why_writes_may_be_lost(self) -> str:
+        """Return why a failover loses writes. Synchronous replication with manual failover loses none."""
+        if self.mode == "asynchronous":
+            return "Asynchronous replication acknowledges writes before the backup has them, so a failover loses some."
+        if self.failover == "automatic":
+            return "With automatic failover, two nodes can act as primary, and the writes of one are discarded."
+        return ""
+
     def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:
         """Return why the backup does not replace a failed primary by itself, or "" if it does."""
         if len(placement["server"]) == 1:

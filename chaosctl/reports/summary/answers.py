@@ -82,7 +82,7 @@ def anomaly_rows(run: StoredRun) -> list[SummaryRow]:
     else:
         result = Verdict.UNKNOWN if Verdict.UNKNOWN in results else ""
         rows.append(SummaryRow(CONSISTENCY, "not proven", _tally(run), result))
-    if is_proven and (why := skipped_checks(run.recording).get(DURABILITY)):
+    if run.recording.complete and (why := skipped_checks(run.recording).get(DURABILITY)):
         rows.append(SummaryRow(CONSISTENCY, "durability was not tested", as_clause(why[0].lower() + why[1:])))
     return rows + _overlap_of_leaders(run)
 

@@ -88,7 +88,7 @@ def test_a_script_gets_no_canaries_and_its_own_keys_are_read_back():
     file = Path("script.toml")
     file.write_text(f"""system = {{ {SINGLE} }}
 faults = [{losing_last(1)}]
-workload.script = [{{ at = "900ms", f = "write", value = ["mine", 1] }}]""")
+workload.script = [{{ at = "900ms", node = "n1", f = "write", value = ["mine", 1] }}]""")
     result = chaosctl.run(file, simulate=True, seed=1)
     assert {row.value[0] for row in result.history if row.f == "write"} == {"mine"}
     assert result.checks["durability"].result == "fail"
