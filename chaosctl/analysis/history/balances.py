@@ -23,7 +23,7 @@ from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
 from chaosctl.analysis.history.event_types.transactions import Committed, Effects, TransactionEvent
 from chaosctl.analysis.history.events import events_of, group_by_node
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.transactions import branches_of, transactions_of
+from chaosctl.analysis.history.transactions import branches_of, transactions_of, transfer_id_of
 
 Legs = tuple[tuple[str, int], ...]
 """The (account, change) pairs of a transfer or an order, sorted by account.
@@ -64,6 +64,11 @@ class AuditReplay(msgspec.Struct, frozen=True):
     """The balances after the commits that preceded the audit."""
     is_certain: bool
     """Whether all commits preceded the audit, so that it must equal `expected`."""
+
+    @property
+    def earlier_commits(self) -> list[Commit]:
+        """The commits that preceded the audit."""
+        return [commit for commit in self.commits if commit.event.time < self.audit.call.invoked.time]
 
     @property
     def fits_audit(self) -> bool:
@@ -150,7 +155,28 @@ def replays_of(recording: Recording) -> list[AuditReplay]:
     """Replay the commits before each final audit, for the nodes that meet `can_replay`."""
     if not opening_balances(recording) or not commits_by_node(recording):
         return []
-    return [_replay(recording, audit) for audit in final_audits(recording) if can_replay(recording, audit.node)]
+    return [replay for replay in all_replays_of(recording) if can_replay(recording, replay.audit.node)]
+
+
+@cached_per_recording
+def all_replays_of(recording: Recording) -> list[AuditReplay]:
+    """Replay the commits before every final audit, as if no commit had been erased without being repeated."""
+    return [_replay(recording, audit) for audit in final_audits(recording)]
+
+
+def nodes_missing_a_commit(recording: Recording) -> set[str]:
+    """Return the nodes whose disk has lost a commit that they never repeated.
+
+    No event says which commits a disk has lost. But a node that has repeated them all has an audit that fits them.
+    """
+    if not opening_balances(recording):
+        return set()
+    nodes = set()
+    for replay in all_replays_of(recording):
+        knows_commits = all(commit.is_known for commit in replay.commits)
+        if knows_commits and not replay.fits_audit and not unreported_commits(recording, replay.audit.node):
+            nodes.add(replay.audit.node)
+    return nodes & nodes_with_disk_loss(recording)
 
 
 def uses_database_server(recording: Recording) -> bool:
@@ -222,6 +248,8 @@ def _replay(recording: Recording, audit: Audit) -> AuditReplay:
     """Apply a node's commits to the opening balances, and find how many of them the audit shows."""
     opening = opening_balances(recording)
     commits = commits_by_node(recording).get(audit.node, [])
+    if audit.node in nodes_with_disk_loss(recording):
+        commits = _without_repeated(commits)
     applied_count = sum(commit.event.time < audit.call.invoked.time for commit in commits)
     is_certain = applied_count == len(commits) and not unreported_commits(recording, audit.node)
 
@@ -236,3 +264,13 @@ def _replay(recording: Recording, audit: Audit) -> AuditReplay:
         applied_count += 1
     included = commits[:applied_count] if dict(balances) == audit.balances else None
     return AuditReplay(audit=audit, commits=commits, included=included, expected=expected, is_certain=is_certain)
+
+
+def _without_repeated(commits: list[Commit]) -> list[Commit]:
+    """Return the commits without those that were repeated, by the same transaction or a repair such as "g/missing"."""
+    last_commits: dict[tuple[str, Legs], Commit] = {}
+    for commit in commits:
+        change = (transfer_id_of(commit.event.gid), tuple(sorted(commit.effects.items())))
+        last_commits.pop(change, None)  # So that the commits stay in order.
+        last_commits[change] = commit
+    return list(last_commits.values())

@@ -9,6 +9,7 @@ of -5:
 
     a transfer of 5 has only just left a0    passes
     that transfer is stuck                   overdue
+    the disk of a1 has lost its arrival      overdue
     there is no such transfer                violation
 
 If one answer contains all accounts, its total must be right as it is, and we subtract no transfers. That applies to the
@@ -39,10 +40,11 @@ from chaosctl.analysis.checks.transactions.damage import (
 from chaosctl.analysis.history.balances import (
     Audit,
     AuditReplay,
+    all_replays_of,
     balance_reads,
     final_audits,
+    nodes_missing_a_commit,
     opening_balances,
-    replays_of,
     unit_of,
     unreported_commits,
 )
@@ -51,7 +53,13 @@ from chaosctl.analysis.history.deliveries import dead_letters
 from chaosctl.analysis.history.event_types.transactions import Aborted, Committed
 from chaosctl.analysis.history.files.findings import Overdue
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.transactions import last_activity_ns, settled_by_ns, transactions_of, transfer_id_of
+from chaosctl.analysis.history.transactions import (
+    DistributedTransaction,
+    last_activity_ns,
+    settled_by_ns,
+    transactions_of,
+    transfer_id_of,
+)
 from chaosctl.analysis.verdict.advice import not_applicable, still_settling, too_few_final_reads, too_few_operations
 from chaosctl.analysis.verdict.result import (
     Anomaly,
@@ -175,40 +183,60 @@ class _CommittedGids(NamedTuple):
     """The gids of the transactions that at least one node has committed."""
 
     in_progress: set[str]
-    """The transactions decided so shortly before the end that other nodes need not have committed them yet."""
+    """The unfinished transactions that were decided so shortly before the end that they need not be finished yet."""
     due: set[str]
     """All other transactions. By the end, each must be complete or undone, and so must leave the total unchanged."""
 
 
-def _committed_gids(recording: Recording) -> _CommittedGids:
+def _committed_gids(recording: Recording, first_audit_ns: int) -> _CommittedGids:
     settled_ns = settled_by_ns(recording)
     gids = _CommittedGids(in_progress=set(), due=set())
     for gid, transaction in transactions_of(recording).items():
         if not transaction.events_of_type(Committed):
             continue
         is_repeated = transfer_id_of(gid) in repeated_commits(recording)
-        if is_repeated or transaction.is_decided_by(settled_ns) or transaction.events_of_type(Aborted):
+        has_ended = _is_finished_before(transaction, first_audit_ns) or transaction.events_of_type(Aborted)
+        if is_repeated or has_ended or transaction.is_decided_by(settled_ns):
             gids.due.add(gid)
         else:
             gids.in_progress.add(gid)
     return gids
 
 
+def _is_finished_before(transaction: DistributedTransaction, time_ns: int) -> bool:
+    """Return whether all participants had committed. Unless a decision names them, another one may still join."""
+    knows_participants = any(decision.participants for decision in transaction.decisions)
+    last_commit_ns = max(commit.time for commit in transaction.events_of_type(Committed))
+    return knows_participants and transaction.is_committed and last_commit_ns < time_ns
+
+
+def _unclear_transfers(replays: list[AuditReplay], gids: _CommittedGids) -> set[str]:
+    """Return the transfers of which we cannot tell how much they added to the audited total."""
+    unclear = set()
+    for replay in replays:
+        for commit in replay.commits:
+            may_be_audited = not replay.fits_audit and commit.event.time >= replay.audit.call.invoked.time
+            has_unknown_amount = not commit.is_known and commit.event.gid in gids.in_progress
+            if may_be_audited or has_unknown_amount:
+                unclear.add(transfer_id_of(commit.event.gid))
+    return unclear
+
+
 def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus: int) -> CheckResult:
     """Judge final audits whose total of `unit` (money or goods) is off by `surplus`, which may be negative.
 
-    The check passes if transfers in progress explain the surplus. The result is overdue if it takes stuck transfers to
-    explain the surplus, and a violation if no transfers do. It is unknown if we cannot tell which commits the audits
-    include.
+    The check passes if transfers in progress explain the surplus. The result is overdue if it takes stuck transfers or
+    erased commits to explain the surplus, and a violation if nothing does. It is unknown if we cannot tell which
+    commits the audits include.
     """
-    gids = _committed_gids(recording)
+    first_audit_ns = min(audit.call.invoked.time for audit in audits)
+    gids = _committed_gids(recording, first_audit_ns)
 
     # A replay applies a node's commits to its opening balances until they equal its audit. That tells us which commits
-    # the audit includes. Unless we know this for every audit, we cannot subtract the transfers in progress.
-    replays = replays_of(recording)
-    explained_audits = sum(replay.fits_audit for replay in replays)
-    if gids.in_progress and explained_audits < len(audits):
-        why = f"The final audits do not add up, but {len(gids.in_progress)} transfers were still in progress."
+    # the audit includes. If they never do, it includes the earlier commits, but we cannot tell about the later ones.
+    replays = all_replays_of(recording)
+    if unclear := _unclear_transfers(replays, gids):
+        why = f"The final audits do not add up, and {count_text(len(unclear), 'transfer')} may have been in progress."
         return still_settling(recording, why)
 
     change_by_transfer = _audited_change_by_transfer(replays, unit)
@@ -227,9 +255,14 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
     wrong = {transfer: change for transfer, change in change_by_transfer.items() if change and transfer in gids.due}
     finding = _report_surplus(recording, unit, surplus, in_flight, wrong)
     has_repeat = not wrong.keys().isdisjoint(repeated_commits(recording))
-    if not wrong or has_repeat or surplus != change_by_transfer.total():
-        return finding  # Even if all transfers completed, the total would be wrong.
-    return _report_stuck_transfers(recording, list(wrong), finding)
+    if wrong and not has_repeat and surplus == change_by_transfer.total():
+        return _report_stuck_transfers(recording, list(wrong), finding)
+    # Even if all transfers completed, the total would be wrong. But a node may still repeat a commit that its disk has
+    # lost, as an outbox does, so the system gets its usual time to recover from that fault.
+    if nodes_missing_a_commit(recording) and not has_repeat:
+        nodes = tuple(sorted(recording.info.nodes))
+        return replace(finding, overdue=Overdue(since_ns=0, waits_for=nodes, until_ns=first_audit_ns))
+    return finding
 
 
 def _report_surplus(
@@ -286,7 +319,7 @@ def _audited_change_by_transfer(replays: list[AuditReplay], unit: str) -> Counte
     """
     change_by_transfer: Counter[str] = Counter()
     for replay in replays:
-        for commit in replay.included or ():
+        for commit in replay.earlier_commits if replay.included is None else replay.included:
             change = sum(amount for account, amount in commit.effects.items() if unit_of(account) == unit)
             change_by_transfer[transfer_id_of(commit.event.gid)] += change
     return change_by_transfer

@@ -232,7 +232,13 @@ def test_nothing_stays_in_doubt(events, verdict):
         (f"{BEGAN}; {PREPARED}; n2 committed gid=g", ONLY_DEBITED, "fail"),  # n3 is stuck.
         # Decided as the run ended: n2 has committed, n3 is about to.
         (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", ONLY_DEBITED, "pass"),
-        (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", {"n2": {"a0": 95}, "n3": {"a1": 99}}, "unknown"),
+        # g will make that 95 and 104, which is still wrong.
+        (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", {"n2": {"a0": 95}, "n3": {"a1": 99}}, "fail"),
+        # The audit of n2 does not fit its commits, and may or may not include g.
+        (f"{BEGAN}; {PREPARED}; @end n2 committed gid=g", {"n2": {"a0": 94}, "n3": {"a1": 100}}, "unknown"),
+        (f"{BEGAN}; @end-10 n2 committed gid=g", ONLY_DEBITED, "unknown"),  # The effects of g are unknown.
+        # g has finished, so it does not excuse the unit that it has created.
+        (f"@grace+500 {committed_transfer(credit=6)}", {"n2": {"a0": 95}, "n3": {"a1": 106}}, "unknown"),
         (COMMITTED, {"n2": {"a0": 95}}, "unknown"),  # n3 was not audited.
         (COMMITTED, {"n2": {"a0": 95, "a1": 105}, "n3": {"a1": 105}}, "unknown"),  # Two nodes hold a1.
         (COMMITTED, {}, "unknown"),
@@ -241,6 +247,33 @@ def test_nothing_stays_in_doubt(events, verdict):
 def test_money_is_conserved(events, balances, verdict):
     run = with_final_audits(RecordingBuilder(events, options=OPTIONS), balances)
     assert run.check("conservation").result == verdict
+
+
+N3_WIPED = f"{COMMITTED}; @1000 !n3 killed; @1100 !n3 started wiped=true; !n3 ready"
+H_HAS_LEFT = 'n1 began gid=h participants=n2+n3; n2 prepared gid=h effects={"a0":-7}; @end-10 n2 committed gid=h'
+
+
+@pytest.mark.parametrize(
+    ("events", "a0", "a1", "lost"),
+    [
+        pytest.param(N3_WIPED, 95, 100, 5, id="erased"),
+        pytest.param(f"{N3_WIPED}; @grace+500 {H_WITH_SAME_AMOUNT}", 90, 105, 5, id="erased, and h has finished"),
+        pytest.param(f"{N3_WIPED}; {H_HAS_LEFT}", 88, 100, 5, id="erased, and h is in flight"),
+        pytest.param(f"{N3_WIPED}; n3/1 committed gid=g; {H_HAS_LEFT}", 88, 105, 0, id="repeated, and h is in flight"),
+    ],
+)
+def test_money_that_a_disk_has_lost_is_told_from_money_in_flight(events, a0, a1, lost):
+    run = with_final_audits(RecordingBuilder(events, options=OPTIONS), {"n2": {"a0": a0}, "n3": {"a1": a1}})
+    result = run.check("conservation")
+    assert result.result == ("fail" if lost else "pass")
+    assert sum(damage.amount for damage in result.damage) == lost
+
+
+def test_system_gets_time_to_repeat_an_erased_commit():
+    crash = "@end-100 !n3 killed; @end-50 !n3 started wiped=true; !n3 ready"
+    run = with_final_audits(RecordingBuilder(f"{COMMITTED}; {crash}", options=OPTIONS), ONLY_DEBITED)
+    result = run.check("conservation")
+    assert (result.result, "but it had only" in result.why) == ("unknown", True)
 
 
 def test_unknown_without_opening_balances():
