@@ -53,7 +53,7 @@ class ConvergenceTime:
     - A commit that a disk has lost is timed from the crash until the node commits it again.
     - An order is timed until it is settled, and damaged data until it is repaired.
     - A phase counts only its own part of the time. If a fault ends at 2.3 s in this example, `after` gets 0.1 s.
-    - The value is a lower bound if a write never became visible.
+    - The value is a lower bound if a write never became visible, or a lost commit was never repeated.
 
     The value is also a lower bound if a read may hide a longer delay. A counter that is 1 too low may lack the newest
     increment or a much older one. Registers can hide old writes too, but a set shows exactly what is missing.

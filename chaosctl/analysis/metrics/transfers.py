@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from itertools import accumulate, pairwise
 from typing import ClassVar, NamedTuple
 
+from chaosctl.analysis.history.balances import nodes_missing_a_commit
 from chaosctl.analysis.history.calls import Call, successful_calls
 from chaosctl.analysis.history.downtimes import disk_losses_ns
 from chaosctl.analysis.history.event_types.transactions import Committed
@@ -116,10 +117,16 @@ def partial_commit_intervals(observed: Observed) -> list[Interval]:
 
 
 def _erased_commits(observed: Observed) -> Iterator[Interval]:
-    """Yield the time from each crash that erased a commit until the node committed that transaction again."""
+    """Yield the time from each crash that erased a commit until the node committed that transaction again.
+
+    The interval is open if the node never did. We then cannot tell which of its crashes erased the commit, so we take
+    the last, which gives a lower bound.
+    """
     losses_ns = disk_losses_ns(observed.recording)
     if not losses_ns:
         return
+    for node in sorted(nodes_missing_a_commit(observed.recording)):
+        yield observed.interval(losses_ns[node][-1], None)
     for transaction in transactions_of(observed.recording).values():
         for node, commits in group_by_node(transaction.events_of_type(Committed)).items():
             for earlier, later in pairwise(commits):
