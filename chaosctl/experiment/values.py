@@ -33,10 +33,17 @@ SECONDS_PER_UNIT = {
 MAX_DURATION_S = 1000 * 3600.0
 """Keeps times in nanoseconds well within 64 bits."""
 
+BYTES_PER_UNIT = {"B": 1, "KiB": 1024, "MiB": 1024**2}
+
+MAX_SIZE_MIB = 4
+"""The largest value of a workload. An HTTP response may have 16 MiB, which leaves room for any encoding."""
+
 MAX_SHOWN_CHARS = 60
 """The longest value that an error message repeats in full."""
 
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
+
+_SIZE = re.compile(r"([0-9]{1,18})\s*(B|KiB|MiB)")
 
 _PERCENTAGE = re.compile(r"\s*(-?[0-9]*\.?[0-9]+)\s*%\s*")
 
@@ -183,6 +190,21 @@ Share = Annotated[float, ALLOWS_PERCENTAGE]
 """A field that the file writes as 0.2 or as "20%". Each field has its own bounds."""
 
 OptionalShare = Annotated[float | None, ALLOWS_PERCENTAGE]
+
+
+# Sizes.
+
+
+def parse_size(value: object) -> int:
+    """Parse a string such as "8KiB", or a whole number, as bytes. Raises ValueError with a message for the user."""
+    match = _SIZE.fullmatch(f"{value}B" if type(value) is int else str(value).strip())
+    if match is None:
+        raise ValueError(f'must be a size such as "100B", "8KiB" or "1MiB", not {short_toml_text(value)}.')
+    amount, unit = match.groups()
+    size = int(amount) * BYTES_PER_UNIT[unit]
+    if size > MAX_SIZE_MIB * BYTES_PER_UNIT["MiB"]:
+        raise ValueError(f"must be at most {MAX_SIZE_MIB}MiB, not {short_toml_text(value)}.")
+    return size
 
 
 # Any TOML value.

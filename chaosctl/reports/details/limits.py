@@ -90,6 +90,9 @@ def blind_spots(recording: Recording) -> Iterator[str]:
         yield "Not checked: the data and effects of the scenario. `chaosctl explore` finds lost or duplicate work."
     yield from _damage_notes(recording)
     yield from _sync_error_notes(recording)
+    if recording.info.service.has_small_text_values:
+        advice = 'If the service stores text, set workload.options.value_size = "8KiB".'
+        yield f"Not tried: large values (all were a few bytes). {advice}"
     yield from (f"Not seen: {traffic.why}" for traffic in events_of(recording, UnlabelledTraffic))
     yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
 

@@ -35,6 +35,7 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations are writes."""
 
     exclusive_shares = ("reads", "cas")
+    has_value_size = True
 
     keys: Count = 5
     """Number of keys that clients compete for."""
@@ -49,6 +50,8 @@ class KeyValueOptions(WorkloadOptions, frozen=True):
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
     writes_first: bool = False
     """Clients only write until one write has succeeded, because reads of an empty store verify nothing."""
+    value_size: int | str = 0
+    """The size of each value, such as "8KiB", for a service that stores text. 0 leaves it a small number."""
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of each operation: a cas of an unknown key becomes a write."""

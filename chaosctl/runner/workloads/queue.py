@@ -27,8 +27,12 @@ MAX_DELIVERIES = 20
 class QueueOptions(WorkloadOptions, frozen=True):
     """What clients do. All other operations enqueue a message."""
 
+    has_value_size = True
+
     dequeues: Share = 0.55
     """Fraction of dequeues. With more than half, the queue stays short."""
+    value_size: int | str = 0
+    """The size of each message, such as "8KiB", for a service that stores text. 0 leaves it a small number."""
 
     def shares(self) -> dict[str, float]:
         return {"dequeue": self.dequeues, "enqueue": 1 - self.dequeues}

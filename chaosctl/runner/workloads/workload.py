@@ -74,6 +74,8 @@ class WorkloadOptions(msgspec.Struct, forbid_unknown_fields=True, frozen=True, k
     """Whether there is an option `start`, whose default is the time of the first fault."""
     exclusive_shares: ClassVar[tuple[str, ...]] = ()
     """Names of options that are fractions of the same operations, and so must add up to at most 1."""
+    has_value_size: ClassVar[bool] = False
+    """Whether there is an option `value_size`, to which the adapter of a service pads the values."""
 
     def __post_init__(self) -> None:
         shares = {name: getattr(self, name) for name in self.exclusive_shares}

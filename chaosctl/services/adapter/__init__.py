@@ -8,6 +8,7 @@ Start with `adapter.py`, its main loop. The runner tells it what to run through 
     file_watcher.py       sees each step that they take in their files, and stops them at a crash point
     in_flight.py          sends them SIGTERM amid requests, and sees which of those they finish
     driver.py             calls a `System` for each operation, on the threads of workers.py
+    padding.py            makes the values of those operations large, and verifies them when they come back
     program.py            is that `System` for the user's program, and http/ sends its requests
 
 A known server has its `System` in `services/servers/`.

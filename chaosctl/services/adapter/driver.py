@@ -26,6 +26,7 @@ from chaosctl.experiment.placeholders import PlaceholderValues, as_literal
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.adapter.commands import fill_command, node_values
 from chaosctl.services.adapter.guard import Boundary
+from chaosctl.services.adapter.padding import with_padded_values, without_padding
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
@@ -108,6 +109,8 @@ class Instructions(msgspec.Struct):
     disk_calls: frozenset[str] = frozenset()
     """The system calls that a disk fault may affect. The adapter must filter them before it starts the programs."""
     has_clock_fault: bool = False
+    value_size: int = 0
+    """The bytes to which padding.py fills up each value, or 0."""
 
     def fill(self, words: list[str], more_values: PlaceholderValues) -> list[str]:
         """Fill in a command's placeholders with this node's values and `more_values`. Secrets remain as `${NAME}`."""
@@ -157,6 +160,7 @@ class SystemDriver:
         self._idle_own_clients: list[Client] = []
         self._lock = threading.Lock()
         self._abort = abort
+        self._value_size = instructions.value_size
         self.container = AttachedContainer(node.container, node.listening, abort) if node.container else None
         is_from_user = isinstance(instructions.recipe, ServerRecipe) and is_user_file(instructions.recipe.kind)
         self._user_file = inspect.getfile(system_class) if is_from_user else None
@@ -216,6 +220,12 @@ class SystemDriver:
 
     def perform(self, operation: dict[str, Any]) -> Any:
         """Call the method for a client's operation, and return its value. Raises Rejected or Indeterminate."""
+        if not self._value_size:
+            return self._perform_as_given(operation)
+        answer = self._perform_as_given(with_padded_values(operation, self._value_size))
+        return without_padding(answer, self._value_size) if self.system.value_field(operation["type"]) else None
+
+    def _perform_as_given(self, operation: dict[str, Any]) -> Any:
         method, arguments = self.system.method_for(operation)
         try:
             return self._call_with_client(self._idle_clients, method, *arguments)

@@ -51,6 +51,7 @@ class _PlaceholderSystem(System):
     """
 
     workloads: ClassVar[tuple[str, ...]] = tuple(INTERFACES)
+    has_text_values = True
     ports = ()
 
     @classmethod

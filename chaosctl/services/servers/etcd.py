@@ -14,7 +14,7 @@ from http.client import HTTPConnection
 from typing import Any, ClassVar
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.servers.system import Rejected, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions, parse_stored_value
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
@@ -45,6 +45,7 @@ class Etcd(System):
     programs: ClassVar[dict[str, str]] = {"etcd": "etcd-server"}
     ports = (CLIENT_PORT, PEER_PORT)
     workloads = ("key-value", "lock")
+    has_text_values = True
     actions = ("compact", "defragment")
     failure_timeout_s = 1.0  # etcd's default election timeout.
     Options = EtcdOptions
@@ -104,11 +105,7 @@ class Etcd(System):
         result = self._post(client, "kv/range", key=_encode(key), serializable=self.options.serializable)
         if "kvs" not in result:
             return None
-        value = b64decode(result["kvs"][0].get("value", ""))
-        try:
-            return json.loads(value)
-        except ValueError:  # A damaged value is a wrong answer, and must not count as a read that failed.
-            return value.decode(errors="replace")
+        return parse_stored_value(b64decode(result["kvs"][0].get("value", "")))
 
     def write(self, client: HTTPConnection, key: object, value: object) -> None:
         self._post(client, "kv/put", key=_encode(key), value=_encode(value))

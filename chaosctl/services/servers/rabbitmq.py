@@ -20,7 +20,7 @@ from chaosctl.services.containers.container import Login
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import VERSION_PATTERN, find_program
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery
-from chaosctl.services.servers.system import Rejected, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions, parse_stored_value
 
 if TYPE_CHECKING:
     from amqp import Channel
@@ -55,6 +55,7 @@ class RabbitMq(System):
     drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
+    has_text_values = True
     queries = ("queue", "backlog")
     is_broker = True
     failure_timeout_s = NET_TICK_S * 0.75  # The earliest moment at which a node counts as down.
@@ -183,7 +184,7 @@ class RabbitMq(System):
     def dequeue(self, client: "Channel") -> object:
         """Return the next message; None if there is none."""
         message = client.basic_get(QUEUE_NAME, no_ack=True)
-        return None if message is None else json.loads(message.body)
+        return None if message is None else parse_stored_value(message.body)
 
     # The queues of an application. AMQP cannot list them, so we evaluate Erlang code in the server.
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.linux.addresses import Address, split_address
 from chaosctl.services.servers.queries import RedisQuery
-from chaosctl.services.servers.system import Rejected, ServerNode, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, ServerNode, System, SystemOptions, parse_stored_value
 
 if TYPE_CHECKING:
     from redis import Redis
@@ -50,6 +50,7 @@ class RedisSentinel(System):
     elects = False
     ports = (REDIS_PORT, SENTINEL_PORT)
     workloads = ("g-set", "key-value")
+    has_text_values = True
     queries = ("redis",)
     failure_timeout_s = DOWN_AFTER_MS / 1000
     Options = RedisSentinelOptions
@@ -156,17 +157,17 @@ class RedisSentinel(System):
         is_this_node = f"{primary['ip']}:{primary['port']}" == self.node.address(REDIS_PORT)
         return int(primary["config-epoch"]) if is_this_node else None
 
-    def read(self, client: "_SentinelClient", key: int | str | None = None) -> list[int] | int | None:
+    def read(self, client: "_SentinelClient", key: int | str | None = None) -> object:
         """Return the value of a key (None if it is missing) or, without a key, the elements of the set."""
         if key is None:
             return sorted(map(int, client.execute("smembers", SET_KEY)))
         value = client.execute("get", key)
-        return None if value is None else int(value)
+        return None if value is None else parse_stored_value(value)
 
     def add(self, client: "_SentinelClient", element: int) -> None:
         client.execute("sadd", SET_KEY, element)
 
-    def write(self, client: "_SentinelClient", key: int | str, value: int) -> None:
+    def write(self, client: "_SentinelClient", key: int | str, value: int | str) -> None:
         client.execute("set", key, value)
 
     def query(self, client: "_SentinelClient", query: RedisQuery) -> list[object]:

@@ -20,6 +20,7 @@ An operation can end in three ways:
 """
 
 import importlib
+import json
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
@@ -156,6 +157,8 @@ class System:
     """Ports where a node listens."""
     workloads: ClassVar[tuple[str, ...]] = ()
     """Supported workloads. The first is the default. Without any, the server can only run beside an application."""
+    has_text_values: ClassVar[bool] = False
+    """Whether a value may be any text, which a read returns as it is stored. A file may then set `value_size`."""
     queries: ClassVar[tuple[str, ...]] = ()
     """The kinds of queries that `query` supports, such as "sql"."""
     actions: ClassVar[tuple[str, ...]] = ()
@@ -342,6 +345,17 @@ def load_system(kind: str) -> type[System]:
             f'{kind}: `actions` of {system.__name__} must be a tuple that names methods, such as ("compact",).'
         )
     return system
+
+
+def parse_stored_value(data: bytes | str) -> object:
+    """Return stored JSON as its value, and anything else as text.
+
+    A damaged value is a wrong answer, and must not count as a read that failed.
+    """
+    try:
+        return json.loads(data)
+    except ValueError:
+        return data.decode(errors="replace") if isinstance(data, bytes) else data
 
 
 def _is_system(value: object) -> bool:

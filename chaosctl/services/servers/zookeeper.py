@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, ClassVar, NamedTuple
 from chaosctl.node.messages import ErrorCode
 from chaosctl.services.linux.addresses import split_address
 from chaosctl.services.linux.programs import find_program
-from chaosctl.services.servers.system import Rejected, System, SystemOptions
+from chaosctl.services.servers.system import Rejected, System, SystemOptions, parse_stored_value
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
@@ -65,6 +65,7 @@ class ZooKeeper(System):
     version_argument = "version"
     ports = (CLIENT_PORT, PEER_PORT, ELECTION_PORT)
     workloads = ("key-value",)
+    has_text_values = True
     failure_timeout_s = TICK_MS * SYNC_TICKS / 1000
     # The leader tells the others all addresses as it knows them, so these must be the same everywhere.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
@@ -146,7 +147,7 @@ class ZooKeeper(System):
             data, _stat = sessions.reads.get_async(f"/{key}").get(timeout=self.timeout)
         except NoNodeError:
             return None
-        return json.loads(data)
+        return parse_stored_value(data)
 
     def write(self, sessions: Sessions, key: object, value: object) -> None:
         """Set a key, or create it."""

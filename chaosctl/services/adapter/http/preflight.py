@@ -16,6 +16,7 @@ import msgspec
 
 from chaosctl.services.adapter.http.exchange import Exchange, RequestMismatch
 from chaosctl.services.adapter.http.json_paths import ABSENT, suggest_path
+from chaosctl.services.adapter.padding import value_named_by
 from chaosctl.support.text import as_sentence
 
 Shape = Literal["a number", "a list", "a table of numbers"]
@@ -45,6 +46,8 @@ class Expectation(msgspec.Struct, frozen=True):
     def fits(self, value: object) -> bool:
         """Return whether a value is as expected."""
         if self.written:
+            if isinstance(value, str) and value_named_by(value) in self.written:
+                return True  # If its padding is damaged, the file is still right, and the checks blame the service.
             return not isinstance(value, bool) and value in self.written  # In Python, True equals 1.
         match self.shape:
             case "a number":
