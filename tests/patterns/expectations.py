@@ -104,6 +104,7 @@ EXPECTATIONS = {
         node_loss=NodeLoss.NO_OUTAGE,
         rare_events=("stored", "handed_back"),
         cost="convergence-time",
+        verdicts={"partition": "fail"},
         loses_writes_under=("partition",),
     ),
     "multi-paxos": Expectations(

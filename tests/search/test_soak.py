@@ -40,6 +40,12 @@ def test_automatic_failover_survives_a_swarm(tmp_path):
     assert_survives_a_swarm("primary-backup", without_operator, AUTOMATIC_FAILOVER, tmp_path)
 
 
+@pytest.mark.conformance
+def test_values_that_merge_lose_no_write_in_a_swarm(tmp_path):
+    overrides = ["system.options.conflict=siblings", "expect.thresholds=[]"]
+    assert_survives_a_swarm("eventual", overrides, EXPECTATIONS["eventual"], tmp_path)
+
+
 def assert_survives_a_swarm(pattern, overrides, expected, tmp_path):
     experiment = soak_of(pattern, overrides if IS_FULL else [*overrides, "workload.rate=10"])
     for count in SEED_COUNTS[-1:] if has_turn(pattern) else SEED_COUNTS:  # The second sweep resumes the first.

@@ -55,11 +55,11 @@ def test_evidence_names_the_lost_writes(simulate):
     run = simulate("split-brain/two-three-both-serve")
     check = run.finished.verdict.checks["durability"]
     lost = check.counts["lost"]
-    assert check.why.startswith(f"{lost} acknowledged account entries are missing")
+    assert check.why.startswith(f"{lost} acknowledged writes are lost")
     evidence_texts = [evidence.text for evidence in check.evidence]
-    assert "acknowledged withdrawal" in evidence_texts[0]
+    assert "acknowledged withdraw" in evidence_texts[0]
     assert "discarded" in evidence_texts[-2]
-    assert "the final ledger" in evidence_texts[-1]
+    assert "returned a result without withdraw" in evidence_texts[-1]
 
 
 @pytest.mark.thorough

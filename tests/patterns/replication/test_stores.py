@@ -12,7 +12,7 @@ from tests.conftest import quick_first
 def test_eventual_store_is_available_but_stale(simulate):
     run = simulate("cap/eventual")
     assert run.as_expected
-    assert run.violated == {"linearizable"}
+    assert run.violated == {"linearizable", "durability"}
     assert run.metric("availability") == 1
     assert run.metric("stale-reads", phase="before") == 0
     assert run.metric("stale-reads", phase="faults") > 0.2
