@@ -73,7 +73,10 @@ class Durability:
             return _judge_work(recording, Effects().judge(recording), "operation")
         if acknowledged_messages(recording):
             return _judge_work(recording, AcknowledgedMessages().judge(recording), "message")
-        return _judge_store(recording)
+        result = _judge_store(recording)
+        if recording.info.workload == "shop":
+            return replace(result, anomaly=Anomaly("order lost", counted_as=MISSING_WRITES))
+        return result
 
 
 def _judge_store(recording: Recording) -> CheckResult:
