@@ -139,7 +139,7 @@ def test_damaged_value_fails_the_run(operations, bug, promise, description):
     overrides = {"expect.promise": promise, "settle": "0s"} if promise else {}
     result = chaosctl.run(write_files(experiment(program(operations, bug))), overrides=overrides)
     assert result.verdict == "fail"
-    assert description in result.why
+    assert any(description in check.why for check in result.checks.values() if check.result == "fail")
 
 
 @pytest.mark.processes
