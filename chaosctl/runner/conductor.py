@@ -90,8 +90,9 @@ class Conductor:
         self.script.begin()
         self.listener.begin()
         if not self.plan.experiment.workload.script:
-            outlook = FaultOutlook(self.clock.now_ns, self.schedule.next_change_ns, self.members.is_any_starting)
-            self.plan.workload.canaries.outlook = outlook
+            self.plan.workload.canaries.outlook = FaultOutlook(
+                self.clock.now_ns, self.schedule.next_change_ns, self.members.is_any_starting, self.schedule.cuts_links
+            )
         self.clients.start_load()
         await self.driver.run()
         self._end_faults()

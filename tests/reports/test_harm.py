@@ -179,6 +179,19 @@ def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, pro
 
 
 @pytest.mark.parametrize(
+    "operations",
+    [
+        "100 n1 w1; 200 n1 w3; 300 n2 r1; 400 n2 r3; 1200 n1 w2; 2500 n2 r2; 5000 n1 r3; end n1 r3; end n2 r3",
+        f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; 5100 n1 r9; end n1 r1; end n2 r1",
+    ],
+    ids=["stale before the crash", "invented after it"],
+)
+def test_an_allowed_loss_excuses_no_other_anomaly_of_its_key(judged, operations):
+    builder = with_faults(history(service(promises=("no-durability",)), operations))
+    assert judged(builder, is_default_plan=False).verdict.violated == ["linearizable"]
+
+
+@pytest.mark.parametrize(
     ("changes", "held_syncs", "cause", "is_design"),
     [
         (["emptied", "renamed-back", "restored"], 1, "the directory was not fsynced", False),

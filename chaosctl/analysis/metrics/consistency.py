@@ -77,8 +77,8 @@ class LostWrites:
     Clients see the loss of a register's value only if they read it before it is overwritten. So the count may be a
     lower bound, and `extra.at_most` then gives the upper bound. That includes each write that reads missed and never
     returned, and each unread write next to a lost one, up to the nearest writes that are known to have survived. A
-    threshold between the two bounds is `unknown`. There is no upper bound if a node responded to no final read, or if a
-    counter is wrong. Use a set to see every loss.
+    threshold between the two bounds is `unknown`. There is no upper bound if a node responded to no final read. A wrong
+    counter may have lost any of its increments. Use a set to see every loss.
 
     Any loss fails the check `durability`, unless a threshold such as `lost-writes <= 25` accepts it. That threshold
     tests a recovery point objective (RPO).
@@ -108,6 +108,8 @@ class LostWrites:
                 value.value = losses.lost_count
                 if losses.perhaps_count:
                     value.extra["at_most"] = losses.lost_count + losses.perhaps_count
+            elif losses.unidentified:  # They may belong to any phase.
+                value.mark_as_lower_bound()
         return values
 
 

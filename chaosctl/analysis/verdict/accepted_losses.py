@@ -3,21 +3,26 @@
 A file accepts a loss by an upper limit on `lost-writes`, or by a promise for the kind of stop that lost the write.
 
 A lost write also violates other checks, such as `linearizable`, but only if a client happens to read its key in time.
-That luck must not decide the verdict. So a failed check runs again, on the history without the keys that have an
-accepted loss. If it then passes, all its violations concerned those keys, and it is *not applicable* in this run.
+That luck must not decide the verdict. So a failed check runs again, on a history in which the keys with an accepted
+loss end at the moment of that loss. If it then passes, all its violations concerned those keys, and it is *not
+applicable* in this run. No loss explains an earlier violation, or a value that nobody wrote, so those still fail.
 """
 
+from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import replace as replace_recording
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
+from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.visibility import KEYED_WORKLOADS, visibility_of
+from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set
 from chaosctl.analysis.history.visibility.registers import conflict_losers
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.blame import damage_seen_ns
@@ -42,12 +47,12 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
     has_failed = DURABILITY in checks and checks[DURABILITY].result is Verdict.FAIL
     # A replica that never catches up is no loss, so nothing accepts it.
     if has_failed and not visibility_of(recording).unreplicated:
-        causes = _possible_causes(recording)
+        causes = list(_possible_causes(recording).values())
         allowed_stops = [[fault for fault in faults if _why_may_lose(fault, recording)] for faults in causes]
         if why := _why_accepted(recording, causes):
-            _excuse(recording, judged, f"violated only by lost writes, and {why}")
+            _excuse(recording, judged, f"violated only on keys with lost writes, and {why}")
         elif all(allowed_stops):  # But another fault may have lost one of the writes.
-            _excuse(recording, judged, "violated only by lost writes")
+            _excuse(recording, judged, "violated only on keys with lost writes")
             del judged.not_applicable[DURABILITY]
             judged.checks[DURABILITY] = _in_doubt(checks[DURABILITY], allowed_stops[0][0], recording)
 
@@ -72,18 +77,18 @@ def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -
     return reasons[0] if reasons and all(causes) and all(reasons) else ""
 
 
-def _possible_causes(recording: Recording) -> list[tuple[FaultPeriod, ...]]:
-    """Return for each lost write the faults that may have lost it. One that ended before the write began is none."""
+def _possible_causes(recording: Recording) -> dict[int, tuple[FaultPeriod, ...]]:
+    """Return the faults that may have lost each write, by when it was sent. One that ended before then is none."""
     visibility = visibility_of(recording)
-    dated = {loss.write.invoked.index: loss for loss in losses_of(recording)}
     if visibility.is_guess or not visibility.lost:  # The run shows only that something is lost.
-        return [faults_between(recording, 0, END_OF_TIME)]
-    causes = []
-    for write in sorted(visibility.lost - conflict_losers(recording, visibility), key=lambda each: each.ack_index):
+        return {0: faults_between(recording, 0, END_OF_TIME)}
+    dated = {loss.write.invoked.index: loss for loss in losses_of(recording)}
+    causes = {}
+    for write in sorted(visibility.lost - conflict_losers(recording, visibility), key=attrgetter("ack_index")):
         sent_ns = write.call.invoked.time
         loss = dated.get(write.invocation_index)
         faults = loss.candidates if loss else faults_between(recording, sent_ns, END_OF_TIME)
-        causes.append(tuple(fault for fault in faults if fault.end_ns >= sent_ns))
+        causes[sent_ns] = tuple(fault for fault in faults if fault.end_ns >= sent_ns)
     return causes
 
 
@@ -118,13 +123,47 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
         is_only_loss = bool(result.damage) and all("lost-writes" in damage.counted_as for damage in result.damage)
         return None if is_only_loss else result
 
+    remainder = judge_check(name, replace_recording(recording, operations=_history_without_loss(recording)))
     visibility = visibility_of(recording)
-    keys = {write.key for write in visibility.lost | visibility.beside_lost}
-    if all(write.key in keys for write in visibility.writes):
-        return None if result.anomaly and result.damage else result  # No history is left to judge.
-    rows = [kept for row in recording.operations if (kept := _without_keys(row, keys))]
-    remainder = judge_check(name, replace_recording(recording, operations=rows))
-    return None if remainder.result is Verdict.PASS else remainder
+    has_other_keys = bool({write.key for write in visibility.writes} - _keys_with_loss(visibility))
+    has_nothing_to_judge = remainder.result is Verdict.UNKNOWN and not has_other_keys
+    return None if remainder.result is Verdict.PASS or has_nothing_to_judge else remainder
+
+
+def _keys_with_loss(visibility: Visibility) -> set[str]:
+    return {write.key for write in visibility.lost | visibility.beside_lost}
+
+
+def _history_without_loss(recording: Recording) -> list[Operation]:
+    """Return the history without what happened to the keys with lost writes, from the first loss on."""
+    visibility = visibility_of(recording)
+    keys = _keys_with_loss(visibility)
+    # A write is not lost before it was sent, nor before the first fault that may have lost it.
+    loss_ns = min(
+        max(sent_ns, faults[0].start_ns) if faults else sent_ns
+        for sent_ns, faults in _possible_causes(recording).items()
+    )
+    invented = _reads_of_unwritten_values(visibility)
+    rows: list[Operation | None] = []
+    for call in calls_of(recording):
+        is_elsewhere = _without_keys(call.invoked, keys) == call.invoked
+        if is_elsewhere or call.ended_ns < loss_ns or call.invoked.index in invented:
+            rows += call.rows
+        elif call.invoked.time < loss_ns:
+            rows.append(call.invoked)  # It was in flight, so its outcome is unknown.
+        else:
+            rows += [_without_keys(row, keys) for row in call.rows]
+    return sorted(filter(None, rows), key=attrgetter("index"))
+
+
+def _reads_of_unwritten_values(visibility: Visibility) -> set[int]:
+    """Return the invocations of the reads that returned a value which no client wrote to that key."""
+    if visibility.is_guess:  # A sum is not the value of any write.
+        return set()
+    written: defaultdict[str, set[object]] = defaultdict(set)
+    for write in visibility.writes:
+        written[write.key].add(write.value)
+    return {read.invocation_index for read in visibility.reads if not hashable_set(read.values) <= written[read.key]}
 
 
 def _without_keys(row: Operation, keys: set[str]) -> Operation | None:

@@ -90,6 +90,11 @@ def blind_spots(recording: Recording) -> Iterator[str]:
         yield "Not checked: the data and effects of the scenario. `chaosctl explore` finds lost or duplicate work."
     yield from _damage_notes(recording)
     yield from _sync_error_notes(recording)
+    if (used_up_ns := recording.info.load.canaries_used_up_ns) is not None:
+        yield (
+            f"Not seen: a loss after {used_up_ns / NS_PER_S:.1f} s that later writes hide, because all canary keys "
+            "were used up. Raise workload.options.canaries."
+        )
     if recording.info.service.has_small_text_values:
         advice = 'If the service stores text, set workload.options.value_size = "8KiB".'
         yield f"Not tried: large values (all were a few bytes). {advice}"

@@ -7,6 +7,9 @@ For example:
 """
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace as replace_recording
+
+from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
@@ -16,8 +19,8 @@ from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.timeline.outages import longest_outage
 from chaosctl.reports.wording.formatting import time_text
@@ -62,9 +65,18 @@ def loss_trade_off(run: StoredRun) -> Iterator[str]:
     assert run.verdict is not None, "a check has failed"
     has_limit = any(threshold.metric == "lost-writes" for threshold in run.verdict.thresholds)
     is_decided = has_limit or run.verdict.expected == "fail"
-    if not is_decided and losses.perhaps_count is not None and not visibility_of(recording).unreplicated:
-        limit = losses.lost_count + losses.perhaps_count
-        yield f'To accept it, state your RPO in [expect], such as thresholds = ["lost-writes <= {limit}"].'
+    if is_decided or losses.perhaps_count is None:
+        return
+    limit = losses.lost_count + losses.perhaps_count
+    contract = replace(recording.info.contract, accepted_lost_writes=limit)
+    accepting = replace_recording(recording, info=replace(recording.info, contract=contract))
+    checks = apply_accepted_losses(accepting, run.verdict.checks, must_fail=()).checks
+    advice = f'To accept it, state your RPO in [expect], such as thresholds = ["lost-writes <= {limit}"].'
+    if DURABILITY in checks:
+        return
+    if still_failing := [name for name, check in checks.items() if check.result == "fail"]:
+        advice += f" The run would still fail {abbreviate(still_failing)}, for another reason than the loss."
+    yield advice
 
 
 def faults_after_the_decision(recording: Recording) -> list[FaultPeriod]:

@@ -18,24 +18,32 @@ since that change has doubled. Clients overwrite only the keys of the current ba
 series of writes, such as during a slow start, needs few keys, and leaves data of every age.
 """
 
+import math
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
 import msgspec
 
-CanaryLimit = Annotated[int, msgspec.Meta(ge=0, le=1000)]
+CanaryLimit = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
 
-DEFAULT_LIMIT = 100
+DEFAULT_LIMIT = 500
 
 BATCH_SIZE = 4
 """How many acknowledged writes on each side of a change get a canary key."""
 
 SAMPLE_INTERVAL = 8
-"""Away from changes, one in this many writes gets a canary key, while at least half of the limit is left."""
+"""Away from changes, one in this many writes gets a canary key."""
 
-MAX_SHARE = 0.75
+MAX_SAMPLES = 50
+"""The most of those keys that wait to be read back. Likewise, the most keys that are read back a second time."""
+
+MAX_SHARE = 3 / 4
 """However many faults a run has, the file's keys get the rest of the writes."""
+
+MAX_SHARE_IN_PARTITION = 1 / 3
+"""In a partition, the file's keys get most of the writes, because those of the two sides should conflict."""
 
 
 class FaultOutlook(NamedTuple):
@@ -45,6 +53,7 @@ class FaultOutlook(NamedTuple):
     next_change_ns: Callable[[], int]
     """When a timer will next start or end a fault. A fault with a trigger comes unannounced."""
     is_any_node_starting: Callable[[], bool]
+    is_partitioned: Callable[[], bool]
 
 
 class Canaries:
@@ -53,13 +62,15 @@ class Canaries:
     Attributes:
         keys: The canary keys with an acknowledged write, oldest first. No other one can show a loss.
         outlook: None until the load begins. Operations from before, such as a preflight, get no canaries.
+        used_up_ns: When a write near a change first got no canary because of the limit, or None.
 
     """
 
     def __init__(self, limit: int, new_key: Callable[[], int]) -> None:
-        """`limit` is the most keys that clients read back at a time. `new_key` returns a key that was never used."""
+        """At most about `limit` keys wait to be read back. `new_key` returns a key that was never used."""
         self.keys: list[int] = []
         self.outlook: FaultOutlook | None = None
+        self.used_up_ns: int | None = None
         self._limit = limit
         self._new_key = new_key
 
@@ -70,8 +81,8 @@ class Canaries:
         self._acknowledged_since_change = 0
         self._was_node_starting = False
 
-        self._load_writes = 0
-        self._diverted_writes = 0
+        self._writes_in_run = _WriteCount()
+        self._writes_since_change = _WriteCount()
         self._turn = 0  # Rotates through the keys, because a random choice would change the rest of the load.
 
     def __contains__(self, key: object) -> bool:
@@ -83,6 +94,7 @@ class Canaries:
         """Note that a fault has begun or ended. The keys that were written so far keep their values."""
         self._batch.clear()
         self._acknowledged_since_change = 0
+        self._writes_since_change = _WriteCount()
 
     def saw_acknowledged(self, key: object) -> None:
         """Note that a write to any key was acknowledged."""
@@ -106,17 +118,30 @@ class Canaries:
         """Return the canary key for the next write of the load, or None if that write goes to the file's keys."""
         if self.outlook is None:
             return None
-        self._load_writes += 1
-        if self._diverted_writes + 1 > MAX_SHARE * self._load_writes:
+        counts = self._writes_in_run, self._writes_since_change
+        for count in counts:
+            count.total += 1
+        key = self._choose_key(self.outlook)
+        if key is not None:
+            for count in counts:
+                count.to_canaries += 1
+        return key
+
+    def _choose_key(self, outlook: FaultOutlook) -> int | None:
+        if self._writes_in_run.has_reached(MAX_SHARE):
+            return None
+        if outlook.is_partitioned() and self._writes_since_change.has_reached(MAX_SHARE_IN_PARTITION):
             return None
         if self._is_near_change():
             key = self._take_key()
-        elif self._load_writes % SAMPLE_INTERVAL == 0 and 2 * len(self._unread) < self._limit:
-            key = self._take_new_key()
-            self._samples.add(key)
-        else:
+            if key is None and self.used_up_ns is None:
+                self.used_up_ns = outlook.now_ns()
+            return key
+        is_turn_of_sample = self._writes_in_run.total % SAMPLE_INTERVAL == 0
+        if not is_turn_of_sample or len(self._samples.intersection(self._unread)) >= MAX_SAMPLES:
             return None
-        self._diverted_writes += 1
+        if (key := self._take_new_key()) is not None:
+            self._samples.add(key)
         return key
 
     def key_for_read(self) -> int | None:
@@ -142,21 +167,19 @@ class Canaries:
         if is_starting or self._acknowledged_since_change < BATCH_SIZE:
             return True
         now_ns = self.outlook.now_ns()
-        usual_interval_ns = now_ns / max(1, self._load_writes)
+        usual_interval_ns = now_ns / max(1, self._writes_in_run.total)
         return self.outlook.next_change_ns() - now_ns <= BATCH_SIZE * usual_interval_ns
 
-    def _take_key(self) -> int:
+    def _take_key(self) -> int | None:
         if len(self._batch) >= BATCH_SIZE:
             self._batch.rotate(-1)
             return self._batch[-1]
-        if len(self._unread) >= self._limit:  # We could not read back another key, so an old one gives way.
-            self._turn += 1
-            key = list(self._unread)[self._turn % len(self._unread)]
-            self._samples.discard(key)
-            return key
         return self._take_new_key()
 
-    def _take_new_key(self) -> int:
+    def _take_new_key(self) -> int | None:
+        """Return None at the limit. To reuse a key that was not read back would destroy the evidence in it."""
+        if len(self._unread) >= self._limit:
+            return None
         key = self._new_key()
         self._all.add(key)
         return key
@@ -164,17 +187,15 @@ class Canaries:
     # The extra operations of a stepwise run, and the final reads.
 
     def keys_for_last_writes(self, count: int) -> list[int]:
-        """Return the keys for `count` writes just before a fault, or none if canaries are turned off.
+        """Return the keys for `count` writes just before a fault, or fewer at the limit.
 
         Some bugs lose only an overwrite. So every second write goes to an old key, if one has been read back.
         """
-        if not self._limit:
-            return []
         old_keys = [key for key in self.keys if key not in self._unread and key not in self._samples]
         keys = []
         for number in range(count):
             keys.append(old_keys.pop() if number % 2 and old_keys else self._take_key())
-        return keys
+        return [key for key in keys if key is not None]
 
     def take_unread(self) -> list[int]:
         """Return the keys that were written since they were last read back, and count them as read."""
@@ -188,9 +209,19 @@ class Canaries:
         self._unread = dict.fromkeys(self.for_final_reads())
 
     def for_final_reads(self) -> list[int]:
-        """Return at most `limit` keys: those that were not read back yet, and an even sample of the others."""
-        unread = list(self._unread)[-self._limit :]
+        """Return the keys that were not read back yet, and an even sample of the others."""
         others = [key for key in self.keys if key not in self._unread]
-        count = min(len(others), self._limit - len(unread))
+        count = min(len(others), MAX_SAMPLES)
         sample = [others[number * len(others) // count] for number in range(count)]
-        return sorted([*unread, *sample])
+        return sorted([*self._unread, *sample])
+
+
+@dataclass
+class _WriteCount:
+    """The writes of the load, including the one whose key is being chosen."""
+
+    total: int = 0
+    to_canaries: int = 0
+
+    def has_reached(self, share: float) -> bool:
+        return self.to_canaries >= math.ceil(share * self.total)

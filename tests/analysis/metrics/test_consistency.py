@@ -139,7 +139,7 @@ def test_a_write_that_a_crash_rolled_back_is_lost_without_a_final_read():
 
 def test_the_losses_of_a_counter_belong_to_no_phase():
     store = Store("counter").call(0, 10, f="increment", value=[0, 1]).read(FINAL_READ_MS, 0, final=True)
-    assert claims_by_phase(store, "lost-writes") == [AtLeast(1), AtLeast(0), None, None]
+    assert claims_by_phase(store, "lost-writes") == [1, AtLeast(0), None, None]
 
 
 @pytest.mark.parametrize(("left", "stale"), [(4, 0), (5, 1)])

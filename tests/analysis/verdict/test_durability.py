@@ -84,6 +84,15 @@ def test_many_faults_leave_the_files_keys_in_use_and_the_final_reads_bounded(can
     assert len({row.value[0] for row in result.history if row.final}) == 2 + canaries
 
 
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_later_faults_use_up_the_canaries_but_destroy_no_evidence(seed):
+    wipe = '{ kind = "crash", target = "n1", at = "100ms", duration = "10ms", disk = "wipe" }'
+    pauses = '{ kind = "pause", target = "n2", at = "200ms", every = "100ms", duration = "50ms" }'
+    workload = "options = { reads = 0, canaries = 10 }"
+    assert simulate(SINGLE, f"{wipe}, {pauses}", workload, seed=seed).checks["durability"].result == "fail"
+    assert "canary keys were used up" in screen(SINGLE, pauses, "options = { canaries = 10 }")
+
+
 def test_a_script_gets_no_canaries_and_its_own_keys_are_read_back():
     file = Path("script.toml")
     file.write_text(f"""system = {{ {SINGLE} }}
@@ -100,10 +109,11 @@ def test_a_run_without_writes_does_not_claim_that_none_was_lost():
     assert "no write lost" not in text
 
 
-def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides():
+@pytest.mark.parametrize("kind", ["set", "counter"])
+def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides(kind):
     faults = '{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }'
     system = f"{EVENTUAL}, options = {{ gossip = '500ms', handoff = false, read_repair = false }}"
-    file = write_file(system, faults, 'kind = "set"')
+    file = write_file(system, faults, f'kind = "{kind}"')
     hasty = chaosctl.run(file, simulate=True, seed=1, overrides={"grace": "0s", "settle": "0s"})
     assert hasty.checks["durability"].result == hasty.verdict == "unknown"
     assert hasty.metrics.value("lost-writes") == 0
@@ -124,6 +134,14 @@ def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts
     assert "✓ PASS" in accepted
     assert "lost (accepted by the file)" in accepted
     assert simulate(system, faults, rest=limit(int(advised) - 1)).verdict != "pass"
+
+
+def test_the_screen_says_if_its_threshold_would_leave_another_failure():
+    system = 'pattern = "primary-backup", options = { failover = "automatic" }'
+    text = screen(system, ISOLATION, "options.keys = 20")
+    advised = re.search(r'"lost-writes <= (\d+)"\]. The run would still fail linearizable', text)[1]
+    result = simulate(system, ISOLATION, "options.keys = 20", limit(advised))
+    assert [name for name, check in result.checks.items() if check.result == "fail"] == ["linearizable"]
 
 
 def test_an_erased_disk_is_no_trade_off():

@@ -60,7 +60,8 @@ class Durability:
     - `promise = "eventual"` accepts the loser of a conflict between writes that went through different nodes.
 
     After a limit or a stop has excused a loss, this check is reported as not applicable. So is each other check whose
-    violations all concern keys with such a loss.
+    violations all concern keys with such a loss, and come after it. A stale read of another key still fails, as when
+    an isolated primary keeps serving reads.
     """
 
     anomaly = Anomaly("write lost", counted_as=MISSING_WRITES, is_main=False)

@@ -74,7 +74,9 @@ def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) 
         if read.call.invoked.final:
             lost.update(_take_until_filled(discrepancy, sorted(newest_first, key=lambda write: -abs(write.value))))
 
-    return Visibility(writes, reads, lost, has_upper_bound=not lost, is_guess=True)
+    wrong_keys = {write.key for write in lost}
+    unverified = {write for key in wrong_keys for write in increments_by_key[key].acknowledged}
+    return Visibility(writes, reads, lost, unverified, is_guess=True)
 
 
 class _Increments:

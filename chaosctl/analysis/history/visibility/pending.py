@@ -35,7 +35,12 @@ def may_be_on_their_way(recording: Recording, visibility: Visibility, writes: se
         return set()
     info = recording.info
     works_in_background = bool(info.timing.settle_needed_ns) or "eventual" in info.contract.promises
-    return writes if works_in_background else kept_somewhere(writes, visibility.reads)
+    if works_in_background:
+        return writes
+    if visibility.is_guess:
+        whole_keys = {read.key for read in last_final_reads(visibility.reads) if not read.missed}
+        return {write for write in writes if write.key in whole_keys}
+    return kept_somewhere(writes, visibility.reads)
 
 
 def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
@@ -43,18 +48,20 @@ def with_pending(recording: Recording, visibility: Visibility) -> Visibility:
     candidates = may_be_on_their_way(recording, visibility, visibility.lost)
     if not candidates:
         return visibility
-    last_miss_ns: dict[Write, int] = {}
-    for read in last_final_reads(visibility.reads):
-        last_miss_ns |= dict.fromkeys(read.missed, read.call.invoked.time)
-    if not last_miss_ns:
-        return visibility
-
-    calm_since_ns = _calm_since_ns(recording, max(last_miss_ns.values()))
     pending = set()
-    for write in candidates & last_miss_ns.keys():
-        waited_ns = last_miss_ns[write] - max(write.call.ended_ns, calm_since_ns)
-        if waited_ns < settle_time_ns(recording):
-            pending.add(write)
+    for read in last_final_reads(visibility.reads):
+        if not read.missed:
+            continue
+        read_ns = read.call.invoked.time
+        calm_since_ns = _calm_since_ns(recording, read_ns)
+        recent = {
+            write
+            for write in read.missed
+            if read_ns - max(write.call.ended_ns, calm_since_ns) < settle_time_ns(recording)
+        }
+        if recent and visibility.is_guess:  # A sum does not show which increments it lacks, so they may be the newest.
+            recent = {write for write in candidates if write.key == read.key}
+        pending |= recent & candidates
     return replace(visibility, lost=visibility.lost - pending, pending=pending)
 
 
