@@ -37,7 +37,10 @@ SAMPLE_INTERVAL = 8
 """Away from changes, one in this many writes gets a canary key."""
 
 MAX_SAMPLES = 50
-"""The most of those keys that wait to be read back. Likewise, the most keys that are read back a second time."""
+"""The most of those keys that wait to be read back."""
+
+MAX_REREADS = 20
+"""How many of the keys that were read back after their fault are read again, after a clean stop and at the end."""
 
 MAX_SHARE = 3 / 4
 """However many faults a run has, the file's keys get the rest of the writes."""
@@ -211,7 +214,7 @@ class Canaries:
     def for_final_reads(self) -> list[int]:
         """Return the keys that were not read back yet, and an even sample of the others."""
         others = [key for key in self.keys if key not in self._unread]
-        count = min(len(others), MAX_SAMPLES)
+        count = min(len(others), MAX_REREADS)
         sample = [others[number * len(others) // count] for number in range(count)]
         return sorted([*self._unread, *sample])
 
