@@ -86,7 +86,8 @@ class Canaries:
 
         self._writes_in_run = _WriteCount()
         self._writes_since_change = _WriteCount()
-        self._turn = 0  # Rotates through the keys, because a random choice would change the rest of the load.
+        self._last_written: int | None = None
+        self._is_turn_of_canary = False
 
     def __contains__(self, key: object) -> bool:
         return key in self._all
@@ -102,7 +103,9 @@ class Canaries:
     def saw_acknowledged(self, key: object) -> None:
         """Note that a write to any key was acknowledged."""
         if not isinstance(key, int) or key not in self._all:
+            self._last_written = None
             return
+        self._last_written = key
         if key not in self.keys:
             self.keys.append(key)
         self._unread[key] = None
@@ -148,17 +151,15 @@ class Canaries:
         return key
 
     def key_for_read(self) -> int | None:
-        """Return a recent canary key for every second read near a change, and otherwise None.
+        """Return the key of the last acknowledged write for every second read, if that write went to a canary.
 
-        Reads must follow the writes, or a node that is behind would have nothing stale to return.
+        Reads must follow the writes, or a node that is behind would have nothing stale to return. They take turns,
+        because a random choice would change the rest of the load.
         """
-        if not self.keys or not self._is_near_change():
+        if self._last_written is None or not self._is_near_change():
             return None
-        self._turn += 1
-        if self._turn % 2:
-            return None
-        recent = self.keys[-BATCH_SIZE:]
-        return recent[self._turn // 2 % len(recent)]
+        self._is_turn_of_canary = not self._is_turn_of_canary
+        return self._last_written if self._is_turn_of_canary else None
 
     def _is_near_change(self) -> bool:
         if self.outlook is None or not self._limit:
