@@ -11,7 +11,7 @@ from chaosctl.experiment.topology import End, RoundTrip, Topology
 from chaosctl.node.pattern import Pattern
 
 MAX_LOCAL_ROUND_TRIP_S = 0.02
-"""The default timeouts of patterns and clients suit round trips up to this length."""
+"""The default timeouts of patterns suit round trips up to this length."""
 
 
 class RoundTrips(NamedTuple):

@@ -2,7 +2,7 @@
 
 timeouts.py lengthens only the defaults. A value that the file sets stays as it is, and may then get advice:
 
-    Some timeouts are too short for a round trip of 100 ms. Set workload.timeout = "5s".
+    Some timeouts are too short for a round trip of 100 ms. Set workload.timeout = "1s".
 
 On that network, a timeout of 300 ms for a request gets only this advice (`text`), because it is too short for the
 several round trips of an operation. A node's timeout of 50 ms does not outlast even one, so it also gets a `warning`.
@@ -15,13 +15,12 @@ from typing import NamedTuple
 
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.round_trips import factor_for
-from chaosctl.experiment.timeouts import Timeouts, TimeSetting
-from chaosctl.experiment.topology import RoundTrip
+from chaosctl.experiment.timeouts import MAX_NODE_ROUND_TRIP_S, Timeouts, TimeSetting
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Pattern, RequestTimeout
 
 ROUND_TRIPS_PER_OPERATION = 4
-"""How many round trips a client's timeout should cover: to its node, to the leader, and two phases of the protocol."""
+"""How many round trips a client's timeout must cover: to its node, to the leader, and two phases of the protocol."""
 
 LOCAL_FIRST_ELECTION_S = 0.5
 """How long a pattern may need to elect its first leader on a local network."""
@@ -75,7 +74,7 @@ class TimeoutAdvice:
         names = " and ".join(f'{option.key} = "{duration_text(option.value_s)}"' for option in hopeless)
         verb = "expires" if len(hopeless) == 1 else "expire"
         victims = "Elections and requests" if self._has_elections else "Requests"
-        problem = f"{names} {verb} within {_round_trip_text(self._round_trips.between_nodes)}."
+        problem = f"{names} {verb} within {self._round_trips.between_nodes.text}."
         return f"{problem} {victims} over such a slow link may fail. `chaosctl validate` suggests values."
 
     def server_warning(self, failure_timeout_s: float) -> str:
@@ -83,18 +82,18 @@ class TimeoutAdvice:
         if failure_timeout_s > self._round_trips.between_nodes.seconds:
             return ""
         timeout = f"The server's timeout of {duration_text(failure_timeout_s)}"
-        round_trip = _round_trip_text(self._round_trips.between_nodes)
+        round_trip = self._round_trips.between_nodes.text
         return f"{timeout} expires within {round_trip}. Elections over such a slow link may fail."
 
     def notes(self) -> Iterator[str]:
         """Yield what a user should know before a run: grown defaults, and times that are too short or too long."""
         if grown := {setting.key: setting.default_s for setting in self._settings if setting.has_grown}:
             if self._timeouts.factor <= 1:
-                cause = _round_trip_text(self._round_trips.to_clients)
+                cause = self._timeouts.client_timeout_cause.text
             elif self._experiment.network.timeout_factor:
                 cause = f"network.timeout_factor = {self._timeouts.factor}"
             else:
-                cause = _round_trip_text(self._round_trips.between_nodes)
+                cause = self._round_trips.between_nodes.text
             yield f"These timeouts and intervals are derived from {cause}: {_assignments_text(grown)}."
         for name, seconds in self._timeouts.following_maxima.items():
             yield f'system.options.{name} is derived from the minimum, and is "{duration_text(seconds)}".'
@@ -128,21 +127,23 @@ class TimeoutAdvice:
         if not any(map(self._is_too_short, self._settings)):
             return None
         # Name every timeout below its default. Otherwise the user would fix one, and only then learn about the next.
-        factor = factor_for(self._round_trips.by_message_type)  # The advice must suit the slowest message too.
+        slowest = self._round_trips.by_message_type  # The advice must suit the slowest message too.
         advised_s: dict[str, float] = {}
         for setting in self._settings:
+            is_for_request = setting.kind == RequestTimeout
+            factor = factor_for(slowest, MAX_NODE_ROUND_TRIP_S) if is_for_request else factor_for(slowest)
             suitable_s = max(setting.default_s, round(factor * setting.local_default_s, 9))
             if setting.is_timeout and setting.value_s < suitable_s:
                 advised_s[setting.key] = suitable_s
         if not advised_s:
             return None
-        cause = self._round_trips.by_message_type
+        cause = slowest
         # If we advise only the default timeout of clients, their own links may be the cause.
         client_timeout = self._timeouts.client_timeout
         if advised_s == {client_timeout.key: client_timeout.default_s}:
             cause = max(cause, self._round_trips.to_clients, key=attrgetter("seconds"))
         remedy = f"Set {_assignments_text(advised_s)}."
-        return _TimingProblem(f"Some timeouts are too short for {_round_trip_text(cause)}.", remedy)
+        return _TimingProblem(f"Some timeouts are too short for {cause.text}.", remedy)
 
     def _first_election_problem(self) -> _TimingProblem | None:
         """Say by how much to delay the faults, if one may come before the first election is over."""
@@ -154,16 +155,6 @@ class TimeoutAdvice:
             return None
         remedy = f'Add {ceil(election_s - min(starts))} s to "duration" and to "at" of each fault.'
         return _TimingProblem(f"The first election may take {election_s:g} s on this network.", remedy)
-
-
-def _round_trip_text(round_trip: RoundTrip) -> str:
-    """Return a phrase such as "a round trip of 240 ms between n1 and n3"."""
-    words = [f"a round trip of {round(1000 * round_trip.seconds, 1):g} ms"]
-    if round_trip.place:
-        words.append(round_trip.place)
-    if round_trip.includes_sync:
-        words.append("including an fsync")
-    return " ".join(words)
 
 
 def _assignments_text(seconds_by_key: dict[str, float]) -> str:

@@ -40,6 +40,16 @@ class RoundTrip(NamedTuple):
     includes_sync: bool = False
     """Whether `seconds` includes the time for which the receiver syncs its disk before it answers."""
 
+    @property
+    def text(self) -> str:
+        """A phrase such as "a round trip of 240 ms between n1 and n3"."""
+        words = [f"a round trip of {round(1000 * self.seconds, 1):g} ms"]
+        if self.place:
+            words.append(self.place)
+        if self.includes_sync:
+            words.append("including an fsync")
+        return " ".join(words)
+
 
 class Topology:
     """The links between the nodes and clients of an experiment. A rule may name a role of `nodes_by_role`."""

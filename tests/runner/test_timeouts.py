@@ -77,7 +77,7 @@ def test_an_explicit_timeout_is_saved():
 def test_a_default_timeout_is_not_saved_but_derived_again():
     saved = dump(plan_of(on_slow_network("raft")).experiment)
 
-    assert plan_of(saved).experiment.workload.timeout == 10
+    assert plan_of(saved).experiment.workload.timeout == 2
     assert list(plan_of(saved, overrides=["network.latency=1ms"]).subject.timeout_advice.notes()) == []
 
 
@@ -127,8 +127,8 @@ network.links = [{", ".join(f"{{ {rule} }}" for rule in rules)}]
 @pytest.mark.parametrize(
     ("rules", "factor", "client_timeout_s"),
     [
-        (['from = "acceptor", to = "acceptor", latency = "130ms"'], 13, 13),
-        (['from = ["n1", "n2"], to = "n3", latency = "79ms"'], 4, 4),  # The way back takes 1 ms.
+        (['from = "acceptor", to = "acceptor", latency = "130ms"'], 13, 3),
+        (['from = ["n1", "n2"], to = "n3", latency = "79ms"'], 4, 1),  # The way back takes 1 ms.
         (['latency = "130ms"', 'from = "acceptor", to = "acceptor", latency = "2ms"'], 1, 2),
         (['from = "c2", to = "n1", latency = "999ms"'], 1, 4),
         (['to = "clients", latency = "100ms"'], 1, 1),
