@@ -202,6 +202,10 @@ class FaultTable(TableModel):
         """Return whether the fault shuts its target down gracefully, as a deployment does."""
         return False
 
+    def erases_state(self) -> bool:
+        """Return whether the fault destroys data that its targets have fsynced."""
+        return False
+
     def stepwise_only_keys(self) -> list[str]:
         """Return the keys that this fault sets, and that have an effect only in a `stepwise` run."""
         keys = []

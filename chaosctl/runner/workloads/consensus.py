@@ -43,7 +43,8 @@ class ConsensusOptions(FinalReadOptions, frozen=True):
 
     start: Duration = 0.0
     """When clients begin to propose. If all faults have fixed times, the default is that of the first, so it is
-    injected before a value is chosen. With "0s", a later fault shows whether the chosen value survives.
+    injected before a value is chosen. With "0s", a later fault shows whether the chosen value survives. That is the
+    default if a fault erases state, as `disk = "wipe"` does.
     """
 
 
