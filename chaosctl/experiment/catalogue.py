@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Any, Protocol
 
 from chaosctl.experiment.fault_table import FaultTable
+from chaosctl.experiment.model import Threshold
 from chaosctl.node.pattern import Pattern
 from chaosctl.support.user_code import UserCode
 
@@ -65,6 +66,8 @@ class Catalogue:
     """Returns what an experiment must have to show a metric."""
     metric_types: Callable[[str], tuple[str, ...]]
     """Returns the values that the `type` of a threshold may have for a metric."""
+    workload_keys_behind: Callable[[Threshold], Collection[str]] = lambda _threshold: ()
+    """Returns the keys of `[workload]` whose value decides how hard a threshold is to meet."""
 
     activate_code: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from chaosctl.analysis.metrics.metric import Metric
     from chaosctl.experiment.catalogue import Catalogue
     from chaosctl.experiment.fault_table import FaultTable
+    from chaosctl.experiment.model import Threshold
     from chaosctl.runner.workloads.workload import Workload
 
 
@@ -54,6 +55,7 @@ def catalogue() -> "Catalogue":
         metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
         metric_types=lambda name: getattr(load_metric(name), "types", ()),
         workload_sends=_workload_sends,
+        workload_keys_behind=_workload_keys_behind,
     )
 
 
@@ -79,6 +81,16 @@ def _workload_sends(workload: str, options: Mapping[str, Any], operation: str) -
     if operation not in shares:
         return True  # No option can turn it off.
     return shares[operation] > 0
+
+
+def _workload_keys_behind(threshold: "Threshold") -> list[str]:
+    keys = []
+    if threshold.metric in metrics.COUNTED_WITHIN_TIMEOUT:
+        keys.append("timeout")
+    forbids_damage = threshold.max == 0 and metrics.measures_damage(threshold.metric)  # It means the same at any rate.
+    if threshold.metric in metrics.GROWING_WITH_RATE and not forbids_damage:
+        keys.append("rate")
+    return keys
 
 
 class _MetricDimensions(Mapping[str, tuple[str, ...]]):

@@ -80,6 +80,30 @@ INTERNAL_WORK = {
 }
 """The metrics that count work inside a system. If clients suffer from more of it, another metric shows that."""
 
+COUNTED_WITHIN_TIMEOUT = {"operations", "throughput", "availability"}
+"""The metrics that count successes, and so look better if clients wait longer."""
+
+GROWING_WITH_RATE = {
+    *ANOMALY_METRICS,
+    "operations",
+    "throughput",
+    "dropped-requests",
+    "busy-share",
+    "queue-length",
+    "overload-time",
+    "fenced-writes",
+    "ballots-wasted",
+    "tasks-repeated",
+    "tasks-recovered",
+    "siblings",
+    "abort-rate",
+    "redeliveries",
+    "duplicates-absorbed",
+    "dead-letters",
+    "conflicting-writes",
+}
+"""The metrics that count operations, the work that they cause, or how often they collide."""
+
 
 def load(name: str) -> "Metric":
     """Return a built-in metric by its name, or the user's own by the name of its file."""
