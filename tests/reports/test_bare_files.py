@@ -98,7 +98,7 @@ def test_paxos_is_down_without_a_majority_and_says_which_fault_came_too_late():
     late = 'name = "late", kind = "crash", target = "n1", at = "4s"'
     text = screen("paxos", at_one_second("restart", "majority"), late)
     assert 1.95 < number(text, "downtime") < 2.5
-    assert '! "late" began after consensus' in text
+    assert 'a value that was chosen before "late"' in text
     assert 'set workload.options.start = "4s"' in " ".join(text.split())
     assert "% during faults" not in text
 

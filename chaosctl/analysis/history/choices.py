@@ -38,10 +38,17 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
 
 
 def advice_for_open_decision(row: FaultRow) -> str:
-    """Return how to aim a fault that began too late at the decision, without a full stop."""
+    """Return how to aim a fault that has missed the decision at that decision, without a full stop."""
     if row.fault.when or row.fault.after:  # Its start may move with the proposals.
-        return "To disrupt consensus, give the fault a fixed time, and set workload.options.start to that time"
-    return f'To disrupt consensus, set workload.options.start = "{row.time / NS_PER_S:g}s"'
+        return "To test an open decision, give the fault a fixed time, and set workload.options.start to that time"
+    return f'To test an open decision, set workload.options.start = "{row.time / NS_PER_S:g}s"'
+
+
+def advice_for_chosen_value(start_s: float) -> str:
+    """Return how to let a value be chosen before a fault that has met an open decision, without a full stop."""
+    if not start_s:  # The proposals cannot begin any earlier.
+        return 'To test a chosen value, give the fault a fixed, later time, and set workload.options.start = "0s"'
+    return 'To test a chosen value, set workload.options.start = "0s"'
 
 
 def was_chosen_before(recording: Recording, time_ns: int) -> bool:

@@ -1,7 +1,7 @@
 """Tells which nodes could not serve. Availability hides such nodes if their clients were served by other nodes.
 
     Some nodes could not serve requests: n2 rejected 45 of 45 operations, n3 2 of 50.
-    Clients retried 46 operations on another node.
+    Clients retried 46 operations on another node, which the latency includes.
 
 A node *refuses* an operation here if it answers that it cannot serve now and has changed nothing. A correct "no", such
 as the answer to a compare-and-set that expected the wrong value, does not count.
@@ -40,7 +40,7 @@ def rejections_note(recording: Recording) -> str:
     note = f"{subject} could not serve requests: {', '.join(counts)}."
     moved_count = sum(1 for call in calls if call.last.refused_by)
     if moved_count:
-        note += f" Clients retried {count_text(moved_count, 'operation')} on another node."
+        note += f" Clients retried {count_text(moved_count, 'operation')} on another node, which the latency includes."
     return printable(note)
 
 

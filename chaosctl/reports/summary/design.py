@@ -3,7 +3,6 @@
 For example:
 
     No other node replaced n1. This standby waits for the fault { kind = "operator", ... }.
-    "partition" began after consensus: the value was already chosen, and nodes return it from memory.
 """
 
 from collections.abc import Iterable, Iterator
@@ -12,8 +11,9 @@ from dataclasses import replace as replace_recording
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
+from chaosctl.analysis.history.choices import was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at, nodes_with_disk_loss
+from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
@@ -65,18 +65,23 @@ def loss_trade_off(run: StoredRun) -> Iterator[str]:
     assert run.verdict is not None, "a check has failed"
     has_limit = any(threshold.metric == "lost-writes" for threshold in run.verdict.thresholds)
     is_decided = has_limit or run.verdict.expected == "fail"
-    if is_decided or losses.perhaps_count is None:
-        return
-    limit = losses.lost_count + losses.perhaps_count
-    contract = replace(recording.info.contract, accepted_lost_writes=limit)
-    accepting = replace_recording(recording, info=replace(recording.info, contract=contract))
-    checks = apply_accepted_losses(accepting, run.verdict.checks, must_fail=()).checks
-    advice = f'To accept it, state your RPO in [expect], such as thresholds = ["lost-writes <= {limit}"].'
-    if DURABILITY in checks:
-        return
-    if still_failing := [name for name, check in checks.items() if check.result == "fail"]:
-        advice += f" The run would still fail {abbreviate(still_failing)}, for another reason than the loss."
-    yield advice
+    if not is_decided and losses.perhaps_count is not None:
+        yield _advice_to_accept(recording, run.verdict.checks, limit=losses.lost_count + losses.perhaps_count)
+
+
+def _advice_to_accept(recording: Recording, checks: dict[str, CheckResult], limit: int) -> str:
+    """Return the threshold that accepts the loss, and what would still fail, or "" if no threshold accepts it."""
+    info = recording.info
+    accepting = replace(info, contract=replace(info.contract, accepted_lost_writes=limit))
+    remaining = apply_accepted_losses(replace_recording(recording, info=accepting), checks, must_fail=()).checks
+    if DURABILITY in remaining:
+        return ""
+    advice = f'To accept it, state your RPO in [expect], such as thresholds = ["lost-writes <= {limit}"]'
+    if info.load.is_rate_lowered:
+        advice += f", and the rate for which it holds: workload.rate = {info.load.default_rate:g}"
+    if still_failing := [name for name, check in remaining.items() if check.result == "fail"]:
+        advice += f". The run would still fail {abbreviate(still_failing)}, for another reason than the loss"
+    return f"{advice}."
 
 
 def faults_after_the_decision(recording: Recording) -> list[FaultPeriod]:
@@ -84,16 +89,6 @@ def faults_after_the_decision(recording: Recording) -> list[FaultPeriod]:
     if recording.info.load.is_scripted:
         return []
     return [fault for fault in Phases.of(recording).faults if was_chosen_before(recording, fault.start_ns)]
-
-
-def missed_decision(recording: Recording) -> Iterator[str]:
-    """Yield which faults came after the decision, and how to aim at the first of them."""
-    if late := faults_after_the_decision(recording):
-        names = abbreviate(list(dict.fromkeys(f'"{fault.row.name}"' for fault in late)))
-        yield (
-            f"{names} began after consensus: the value was already chosen, and nodes return it from memory. "
-            f"{advice_for_open_decision(late[0].row)}."
-        )
 
 
 def role_on_every_node(run: StoredRun) -> Iterator[str]:

@@ -25,7 +25,7 @@ from chaosctl.reports.details.rejections import rejections_note, undeclared_stat
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
 from chaosctl.reports.summary.causes import likely_causes
-from chaosctl.reports.summary.design import loss_trade_off, missed_decision, role_on_every_node, why_no_failover
+from chaosctl.reports.summary.design import loss_trade_off, role_on_every_node, why_no_failover
 from chaosctl.reports.summary.power_cuts import power_cut_sentences
 from chaosctl.reports.summary.rows import number_text
 from chaosctl.reports.summary.stops import ignored_signals, repeated_steps
@@ -92,7 +92,6 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
     if not reasons_name_timeouts:
         yield info.timing.timeout_warning
     if verdict.verdict == "pass":
-        yield from missed_decision(recording)
         yield from single_points_of_failure(recording)
         yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
     yield from role_on_every_node(run)

@@ -82,7 +82,7 @@ def test_the_report_counts_refusals_by_node(program, tmp_path):
     (tmp_path / "keeper.toml").write_text(KEEPER)
     note = (
         "Some nodes could not serve requests: n3 rejected 88 of 88 operations, n2 44 of 44."
-        " Clients retried 88 operations on another node."
+        " Clients retried 88 operations on another node, which the latency includes."
     )
     for command in (["run", "--simulate", "--all", "keeper.toml"], ["report", "keeper"]):
         assert note in " ".join(program.run(*command).stdout.split())
