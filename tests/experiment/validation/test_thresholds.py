@@ -83,6 +83,7 @@ def test_a_fault_at_zero_seconds_leaves_no_phase_before():
 def load_text(threshold):
     overrides = [
         'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }]',
+        "workload.rate=20",
         'network.round_trips={ us.eu = "10ms" }',
         'network.regions={ us = ["n1"], eu = ["n2", "n3"] }',
         f'expect.thresholds=["{threshold}"]',
