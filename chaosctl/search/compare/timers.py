@@ -7,7 +7,7 @@ the defaults of the slowest one. They come as overrides, with which `chaosctl ru
 
 from collections.abc import Sequence
 
-from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.values import duration_text
 from chaosctl.runner.subjects import subject_of
@@ -25,8 +25,7 @@ def overrides_for_equal_timers(experiments: Sequence[Experiment]) -> list[tuple[
         if experiment.network.timeout_factor is None:
             if own.factor < factor:
                 overrides.append(f"network.timeout_factor={factor}")
-            # A slow link to clients lengthens their timeout by more than the factor.
-            is_shorter = max(own.default_client_timeout_s, factor * CLIENT_TIMEOUT_S) < client_timeout_s
+            is_shorter = own.default_client_timeout_s < client_timeout_s
             if is_shorter and experiment.workload.given_timeout is None:
                 overrides.append(f"workload.timeout={duration_text(client_timeout_s)}")
         all_overrides.append(tuple(overrides))
