@@ -98,7 +98,7 @@ class RoleCalls:
         raise RpcError(ErrorCode.CRASH, text)
 
     async def sleep(self, seconds: float) -> None:
-        await self._node.host.scheduler.sleep(self._node.clock.true_seconds(seconds))
+        await self._node.clock.sleep(seconds)
         # What the task sends from now on is recorded as caused by this timer.
         causes.follow_timer(next(self._node.timer_numbers))
 

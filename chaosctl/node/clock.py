@@ -4,9 +4,11 @@
 come too late, by the size of the jump. So roles can measure their deadlines with a `ForwardClock`.
 """
 
+from collections.abc import Awaitable
 from contextlib import AbstractContextManager
 
 from chaosctl.node.host import Host
+from chaosctl.node.messages import SetClock
 from chaosctl.node.role import Role
 from chaosctl.node.scheduler import TimeoutScope
 from chaosctl.support.units import NS_PER_S
@@ -20,39 +22,35 @@ class NodeClock:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        # The anchor is the last change of the rate. Its local time does not count the offset.
-        self._anchor_run_time_ns = 0
-        self._anchor_local_s = 0.0
-        self.rate = 1.0
-        self.offset = 0.0
+        self._setting = SetClock()
 
-    def set(self, rate: float, offset: float, drifted: float | None = None) -> None:
-        """Change the rate and the offset (s). Sleeps in progress keep their length.
+    def set(self, setting: SetClock) -> None:
+        """Follow a new setting, also with the sleeps and timeouts that are already running.
 
-        After a restart, `drifted` restores the seconds that the clock had gained before.
+        If the rate halves while a sleep has 1 s left, that sleep ends after 2 s of true time.
         """
-        now_ns = self._host.now_ns()
-        if drifted is not None:
-            self._anchor_run_time_ns = now_ns
-            self._anchor_local_s = now_ns / NS_PER_S + drifted
-        elif rate != self.rate:
-            self._anchor_local_s = self.now() - self.offset  # First, because `now` reads the anchor.
-            self._anchor_run_time_ns = now_ns
-        self.rate = rate
-        self.offset = offset
+        old_rate = self._setting.rate
+        self._setting = setting
+        if setting.rate != old_rate:
+            self._host.stretch_timers(old_rate / setting.rate, setting.since_ns)
 
     def now(self) -> float:
         """Return the local time in seconds."""
-        elapsed_ns = self._host.now_ns() - self._anchor_run_time_ns
-        return self._anchor_local_s + elapsed_ns * self.rate / NS_PER_S + self.offset
+        setting = self._setting
+        elapsed_s = (self._host.now_ns() - setting.since_ns) * setting.rate / NS_PER_S
+        return setting.since_ns / NS_PER_S + setting.drifted + elapsed_s + setting.offset
+
+    def sleep(self, seconds: float) -> Awaitable[None]:
+        """Sleep for `seconds` of local time."""
+        return self._host.scheduler.sleep(self.true_seconds(seconds), follows_clock=True)
 
     def timeout(self, seconds: float) -> AbstractContextManager[TimeoutScope]:
         """Return a timeout that expires after `seconds` of local time."""
         return self._host.scheduler.timeout(self.true_seconds(seconds))
 
     def true_seconds(self, seconds: float) -> float:
-        """Convert a duration from local time to true run time."""
-        return seconds / self.rate
+        """Convert a duration from local time to true run time, at the present rate."""
+        return seconds / self._setting.rate
 
 
 class ForwardClock:

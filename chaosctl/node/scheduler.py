@@ -21,8 +21,12 @@ class Scheduler(Protocol):
     def spawn(self, context: Context, function: TaskFunction, *arguments: Any) -> None:
         """Run `function(*arguments)` soon, in a task with a copy of `context`. If it raises, the node ends."""
 
-    def sleep(self, seconds: float) -> Awaitable[None]:
-        """Let other tasks run for `seconds`. A negative duration counts as 0."""
+    def sleep(self, seconds: float, *, follows_clock: bool = False) -> Awaitable[None]:
+        """Let other tasks run for `seconds`. A negative duration counts as 0.
+
+        With `follows_clock`, `Host.stretch_timers` applies to it. That is wrong for a wait that the node does not
+        measure itself, such as an fsync or a stall.
+        """
 
     def timeout(self, seconds: float) -> AbstractContextManager["TimeoutScope"]:
         """Return a context manager whose block is cancelled where it waits, once `seconds` have passed."""

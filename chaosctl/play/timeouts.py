@@ -63,7 +63,8 @@ class TimeoutTracker:
 
         for name, countdown in countdowns.items():
             if isinstance(countdown.until, int | float):
-                end_ns = now_ns + to_ns(countdown.until - self._node.incarnation.clock.now())
+                clock = self._node.incarnation.clock
+                end_ns = now_ns + to_ns(clock.true_seconds(countdown.until - clock.now()))
                 # A deadline does not tell when it was set. So its countdown starts when we see that it has moved.
                 # `end_ns` comes from floating-point seconds, so a tiny difference is not a move.
                 if name not in self._deadlines or abs(self._deadlines[name].end_ns - end_ns) > NS_PER_MS:

@@ -142,7 +142,7 @@ def test_head_start_separates_the_targets_only_from_the_other_nodes():
 def test_clock_is_reset_when_the_fault_ends() -> None:
     run = FakeRun({**CLOCK, "offset": "-5s", "drift": 0.1, "duration": "2s"}).end()
     wrong = SetClock(offset=-5.0, rate=1.1)
-    right = SetClock(offset=0.0, rate=1.0)
+    right = SetClock(offset=0.0, rate=1.0, since_ns=2_000_000_000, drifted=pytest.approx(0.2))
     assert run.calls == [(0, "send", "n2", wrong), (2, "send", "n2", right)]
 
 
@@ -160,7 +160,7 @@ def test_clock_offsets_add_and_rates_multiply() -> None:
 def test_restarted_node_keeps_the_offset_of_an_earlier_drift() -> None:
     run = FakeRun({**CLOCK, "drift": 0.5, "duration": "2s"}, {**CLOCK, "drift": -0.5, "at": "4s", "duration": "1s"})
     run.at(5.5).control.start("n2")
-    assert run.calls[-1] == (5.5, "send", "n2", SetClock(offset=0, rate=1, drifted=0.5))
+    assert run.calls[-1] == (5.5, "send", "n2", SetClock(offset=0, rate=1, since_ns=5_500_000_000, drifted=0.5))
 
 
 def test_clock_fault_survives_a_crash() -> None:
@@ -182,7 +182,7 @@ def test_pause_does_not_survive_an_exit() -> None:
     run = FakeRun({**PAUSE, "target": "n2", "duration": "3s"}, {**CLOCK, "offset": "9s", "at": "1s"}).at(2)
     run.control.down.add("n2")
     run.control.start("n2")
-    assert actions(run.at(4)) == ["0 pause n2", "2 send n2"]
+    assert actions(run.at(4)) == ["0 pause n2", "1 send n2", "2 send n2"]
 
 
 # Disks and database servers.

@@ -24,7 +24,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
 from chaosctl.runner.runtimes.node_process import TrioScheduler
-from chaosctl.support.units import to_ns
+from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_TEST_S = 3600
 """A limit in virtual seconds, so a test that hangs fails at once."""
@@ -92,6 +92,9 @@ class FakeHost:
 
     def now_ns(self) -> int:
         return to_ns(trio.current_time() - self._start_time)
+
+    def stretch_timers(self, factor: float, since_ns: int) -> None:
+        self.scheduler.stretch_timers(factor, seconds_ago=(self.now_ns() - since_ns) / NS_PER_S)
 
     def transmit(self, line: bytes) -> None:
         if self.exit_reason is None and not self.scheduler.has_ended:

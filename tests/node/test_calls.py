@@ -195,19 +195,23 @@ async def test_timers_follow_clock_rate_but_not_offset(bench):
     assert trio.current_time() - start_time == pytest.approx((3.0 + 1.0) / 2.0)
 
 
-async def test_only_an_offset_makes_the_clock_jump(node):
-    readings = []  # Just before and just after each change of the clock.
-    for offset, rate in ((0.0, 0.9), (-5.0, 2.0), (-5.0, 1.0), (0.0, 1.0)):
-        await trio.sleep(10)
-        readings.append(node.probe.now())
-        node.deliver("runner", type="clock", offset=offset, rate=rate)
-        readings.append(node.probe.now())
-    assert readings == pytest.approx([10, 10, 19, 14, 34, 34, 44, 49])
+@pytest.mark.parametrize(("begins_s", "ends_s"), [(0, 2 + 8 / 0.5), (4, 4 + 10 / 0.5)])
+async def test_a_rate_that_the_node_reads_late_applies_from_when_it_was_set(node, begins_s, ends_s):
+    """The clock runs at half speed from 2 s on, but a paused process reads that only at 5 s."""
+
+    async def tell_late():
+        await trio.sleep(5)
+        node.deliver("runner", type="clock", rate=0.5, since_ns=2_000_000_000)
+
+    node.nursery.start_soon(tell_late)
+    await trio.sleep(begins_s)
+    await node.probe.sleep(10)
+    assert node.host.now_ns() / 1e9 == pytest.approx(ends_s)
 
 
 async def test_clock_includes_earlier_drift(node):
     await trio.sleep(10)
-    node.deliver("runner", type="clock", rate=2.0, drifted=3.0)
+    node.deliver("runner", type="clock", rate=2.0, since_ns=10_000_000_000, drifted=3.0)
     await trio.sleep(1)
     assert node.probe.now() == pytest.approx(10 + 3.0 + 1 * 2.0)
 
