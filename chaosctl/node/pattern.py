@@ -163,6 +163,10 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""
         return 0.0
 
+    def tolerated_drift(self) -> float:
+        """Return how slow a clock the `at_most` of a lease allows for. With 0.1, a lease of 0.9 s reports 1 s."""
+        return 0.0
+
     def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:  # noqa: ARG002 - for subclasses.
         """Return why no node can replace a failed leader by itself in this configuration, or "" if a node can."""
         return ""

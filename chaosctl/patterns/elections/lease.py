@@ -323,6 +323,10 @@ class LeaseOptions(Options, frozen=True):
         """Return how long a holder may still serve once a partition separates it from the majority: one lease."""
         return self.duration
 
+    def tolerated_drift(self) -> float:
+        """Return how slow a clock the holder allows for when it reports the length of its lease."""
+        return self.drift
+
     def why_no_failover(self, placement: Mapping[str, Sequence[str]]) -> str:
         """Return why the lease cannot pass to another node, if so."""
         return "No other node has the role holder." if len(placement["holder"]) == 1 else ""

@@ -254,6 +254,7 @@ class PatternSubject(Subject):
                 why_no_failover=options.why_no_failover(self.placement),
                 fixed_leader=self.nodes[0] if self.pattern.first_node_is_leader else "",
                 lingers=options.minority_serving_s(),
+                tolerated_drift=options.tolerated_drift(),
             ),
             timing=replace(
                 info.timing, settle_needed_ns=to_ns(self.default_settle_s(workload)), recovery=self._recovery_s

@@ -12,7 +12,7 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.patterns.elections.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseOptions, Refused, Release
 from tests.patterns.fake_calls import FakeCalls, FakeStore
-from tests.patterns.runs import sent_messages
+from tests.patterns.runs import sent_messages, with_faults
 
 LEASE_S = 0.4  # Both are the defaults of their options.
 DRIFT = 0.1
@@ -158,6 +158,34 @@ async def test_leading_holder_releases_nothing_when_its_renewal_is_refused():
 
 
 # Whole runs.
+
+ISOLATED_HOLDER = """
+duration = "3s"
+grace = "1s"
+seed = 1
+system = { pattern = "lease" }
+workload.rate = 10
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("target", "drift", "is_paused", "overlaps"),
+    [
+        ("n1", -0.8, False, True),
+        (["n2", "n3"], 4.0, False, True),
+        ("n1", -0.15, False, False),  # 360 ms take 424 ms, and the grantors wait for 440 ms.
+        (["n1", "n2", "n3"], 4.0, True, False),  # Only the ratio of the rates matters.
+        (["n1", "n2", "n3"], -0.5, True, False),
+    ],
+)
+def test_leases_overlap_if_the_holder_is_too_slow_for_its_grantors(simulate, target, drift, is_paused, overlaps):
+    """The drift begins with the isolation, so it must reach the timers of the last renewal."""
+    clock = {"kind": "clock", "target": target, "drift": drift, "at": "1s"}
+    absence = {"kind": "pause"} if is_paused else {"kind": "partition", "shape": "isolate"}
+    run = simulate(ISOLATED_HOLDER, overrides=[with_faults(clock, absence | {"target": "n1", "at": "1s"})])
+    assert len(run.events("became_leader")) > 1
+    assert ("leases-disjoint" in run.violated) == overlaps
 
 
 @pytest.mark.thorough

@@ -17,7 +17,7 @@ when its holder steps down or crashes:
     0.0 s    n1 acquires the lease for 1 s
     0.8 s    n2 acquires the lease            violation: the lease of n1 is still valid
 
-Nodes measure the duration with their own clocks, which may drift. So `leases-disjoint` uses the clock of the runner.
+A holder measures the duration with its own clock, which may drift. So `leases-disjoint` converts it to true time.
 """
 
 from collections.abc import Iterator
@@ -29,6 +29,7 @@ from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import client_name, event_evidence, operation_evidence, timed_evidence
 from chaosctl.analysis.checks.needs import Reported, Succeeded
 from chaosctl.analysis.history.calls import calls_of, successful_calls
+from chaosctl.analysis.history.clocks import timer_end_ns
 from chaosctl.analysis.history.event_types.consensus import LeaseAcquired, LeaseRenewed, SteppedDown, WorkWritten
 from chaosctl.analysis.history.event_types.runner import Exited, Killed
 from chaosctl.analysis.history.events import events_of
@@ -59,7 +60,11 @@ class OneEffectiveLeader:
 class LeasesDisjoint:
     """No two nodes hold the lease at the same time.
 
-    The event of a new holder contains the maximum duration of the lease (`at_most`, in seconds of real time).
+    Leases are compared in true time. A lease ends when its holder steps down or crashes, or when it expires by the
+    holder's clock. So a slow holder can violate this check, as can fast grantors.
+
+    The event of a new holder has `at_most`: the seconds that the lease lasts on the slowest clock that the pattern
+    tolerates. A pattern declares that margin with `Options.tolerated_drift`, and by default has none.
     """
 
     anomaly = Anomaly("two active leaders", is_main=False)
@@ -189,27 +194,33 @@ def _report_old_leader(earlier: _WhoLeadsAnswer, later: _WhoLeadsAnswer) -> Chec
 # Leases that overlap.
 
 
-def _may_be_due_to_busy_machine(recording: Recording, lease: LeaseAcquired, rival: LeaseAcquired) -> bool:
+class _Lease(NamedTuple):
+    """A lease or its renewal, with the true time at which it expires."""
+
+    event: LeaseAcquired
+    expiry_ns: int
+
+
+def _may_be_due_to_busy_machine(recording: Recording, lease: LeaseAcquired, rival: _Lease) -> bool:
     """Return whether delays of the machine can explain the overlap of two leases.
 
     The check computes the end of a lease from the time of its event. If a busy machine delays that event by 50 ms, the
     lease seems to end 50 ms later than it does. Such a delay comes before the event, so we also count the delays in
     one lease duration before it.
     """
-    expiry_ns = _expiry_ns(rival)
-    duration_ns = expiry_ns - rival.time
-    overlap_ns = expiry_ns - lease.time
-    return overlap_ns <= time_lost_ns(recording, rival.time - duration_ns, expiry_ns)
+    duration_ns = rival.expiry_ns - rival.event.time
+    overlap_ns = rival.expiry_ns - lease.time
+    return overlap_ns <= time_lost_ns(recording, rival.event.time - duration_ns, rival.expiry_ns)
 
 
-def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, LeaseAcquired | None]]:
+def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, _Lease | None]]:
     """Yield each lease and renewal, together with another node's lease that was still valid then, if any."""
-    valid_leases: dict[str, LeaseAcquired] = {}
+    valid_leases: dict[str, _Lease] = {}
     # An incarnation is one process of a node, from its start to its exit. The runner may read the last events of a
     # process after the process has died. We ignore a lease in such a late event, because its holder is gone.
     ended_incarnations: set[tuple[str, int]] = set()
     for event in events_of(recording, LeaseAcquired, LeaseRenewed, SteppedDown, Killed, Exited):
-        valid_leases = {node: lease for node, lease in valid_leases.items() if _expiry_ns(lease) > event.time}
+        valid_leases = {node: lease for node, lease in valid_leases.items() if lease.expiry_ns > event.time}
         match event:
             case Killed() | Exited():
                 ended_incarnations.add((event.node, event.incarnation))
@@ -220,18 +231,21 @@ def _leases_with_rivals(recording: Recording) -> Iterator[tuple[LeaseAcquired, L
             case LeaseAcquired() if (event.node, event.incarnation) not in ended_incarnations:
                 rivals = (lease for node, lease in valid_leases.items() if node != event.node)
                 yield event, next(rivals, None)
-                valid_leases[event.node] = event
+                valid_leases[event.node] = _Lease(event, _expiry_ns(recording, event))
 
 
-def _report_overlap(lease: LeaseAcquired, rival: LeaseAcquired) -> CheckResult:
-    until_s = _expiry_ns(rival) / NS_PER_S
+def _report_overlap(lease: LeaseAcquired, rival: _Lease) -> CheckResult:
+    until_s = rival.expiry_ns / NS_PER_S
     finding = violated(
-        f"{lease.node} held the lease under token {lease.term} while {rival.node} still held it.",
-        event_evidence(rival, f"held it under token {rival.term} until {until_s:.3f} s, from"),
+        f"{lease.node} held the lease under token {lease.term} while {rival.event.node} still held it.",
+        event_evidence(rival.event, f"held it under token {rival.event.term} until {until_s:.3f} s, from"),
         event_evidence(lease, f"held it under token {lease.term}, from"),
     )
     return at_least_one(finding, "lease", "held by two nodes at once")
 
 
-def _expiry_ns(lease: LeaseAcquired) -> int:
-    return lease.time + round(lease.at_most * NS_PER_S)
+def _expiry_ns(recording: Recording, lease: LeaseAcquired) -> int:
+    """Return the true time at which a lease expires by its holder's clock."""
+    # `at_most` already allows for a slow clock. Counting that twice would fail a correct lease whose holder is paused.
+    local_s = lease.at_most * (1 - recording.info.membership.tolerated_drift)
+    return timer_end_ns(recording, lease.node, lease.time, local_s)

@@ -248,7 +248,7 @@ class LeaseAcquired(BecameLeader, tag="became_leader", kw_only=True):
     """A node became leader for a limited time. This reads the same rows as `BecameLeader`, but requires `at_most`."""
 
     at_most: float
-    """Seconds until the lease expires at the latest, on a clock without drift."""
+    """Seconds until the lease expires at the latest, if the holder's clock is within the pattern's limits."""
 
 
 class LeaseRenewed(LeaseAcquired, tag="renewed"):

@@ -89,6 +89,28 @@ def test_leases_do_not_overlap(events, verdict):
 
 
 @pytest.mark.parametrize(
+    ("drifts", "expiry_ms"),
+    [
+        ([], 460),
+        ([("n1", 0, None, -0.1)], 500),
+        ([("n1", 0, None, 1.0)], 280),
+        ([("n1", 0, 300, -0.5)], 560),  # It loses 100 ms while it holds the lease.
+        ([("n1", 400, 2000, -0.8)], 700),  # The last 60 ms take five times as long.
+        ([("n1", 0, None, -0.5), ("n1", 200, 600, -0.5)], 1020),
+        ([("n2", 0, None, -0.8)], 460),
+    ],
+)
+@pytest.mark.parametrize(("after_expiry_ms", "verdict"), [(-1, "fail"), (1, "pass")])
+def test_a_lease_expires_by_the_clock_of_its_holder(drifts, expiry_ms, after_expiry_ms, verdict):
+    """The lease lasts for 360 ms of the holder's clock, which it reports as at most 400 ms."""
+    run = RecordingBuilder("@100 n1 became_leader term=5 at_most=0.4", tolerated_drift=0.1)
+    run.events(f"@{expiry_ms + after_expiry_ms} n2 became_leader term=6 at_most=0.4")
+    for node, from_ms, to_ms, drift in drifts:
+        run.fault(from_ms, to_ms, kind="clock", keys={"target": node, "drift": drift}, targets=(node,))
+    assert run.check("leases-disjoint").result == verdict
+
+
+@pytest.mark.parametrize(
     ("delay_at_ms", "verdict"), [(1000, "fail"), (4599, "fail"), (4600, "unknown"), (5310, "unknown"), (5311, "fail")]
 )
 def test_only_a_delay_during_a_lease_or_one_duration_before_it_explains_an_overlap(delay_at_ms, verdict):
