@@ -237,6 +237,7 @@ class LeaderTerm:
     async def receive_result(self, done: Done) -> None:
         """Count a worker's result if it is for the latest assignment. Release it once no failover can lose it."""
         held = done.held
+        self.schedule.discount_backlog(held.task, done.src)
         if self.table.counts_as_result(held):
             self.schedule.late_at.pop(done.src, None)  # It gets tasks again.
             await self.finish(Entry(held.task, held.fence, done.src, held.run))

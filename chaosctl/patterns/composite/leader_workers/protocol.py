@@ -444,7 +444,9 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     batch: Annotated[int, msgspec.Meta(ge=1)] = 1
     """Maximum number of tasks in one assignment."""
     task_timeout: Retry = 0.15
-    """Time until an unfinished task goes to another worker. A backlog extends it, and so does each retry."""
+    """How much longer than `work` a task may take before it is assigned again. The time that its worker spends on a
+    backlog of other tasks does not count, and each retry extends the timeout.
+    """
     retry: Retry = 0.1
     """Time until an unacknowledged message is retried."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S

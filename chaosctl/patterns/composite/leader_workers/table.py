@@ -6,6 +6,7 @@ leader's. The `Schedule` adds what only the leader needs, in memory: the queue, 
 
 import math
 from collections import Counter
+from dataclasses import dataclass
 from itertools import islice
 from typing import NamedTuple
 
@@ -73,11 +74,15 @@ class TaskTable:
         return entry is not None and not entry.is_done and held.fence == entry.fence
 
 
-class RunningTask(NamedTuple):
+@dataclass
+class RunningTask:
     """An assigned task whose result is due."""
 
-    deadline: float
     worker: str
+    assigned_at: float
+    timeout: float
+    """By how long it may exceed the time for its work."""
+    deadline: float
 
 
 class Schedule:
@@ -93,6 +98,9 @@ class Schedule:
         self.running: dict[int, RunningTask] = {}  # By task.
         self.backoffs: dict[int, Backoff] = {}  # Of each task that was assigned and is not done.
         self.late_at: dict[str, float] = {}  # When each worker last missed a deadline.
+        # By worker and task, until that worker reports it. A late task stays here, because its worker still runs it.
+        self.assigned_at: dict[tuple[str, int], float] = {}
+        self.reported_at: dict[str, float] = {}  # When each worker last finished a task.
 
     def choose_worker(self) -> str:
         """Return the worker with the fewest tasks. Prefer workers that were not late just now."""
@@ -111,15 +119,34 @@ class Schedule:
         return tasks
 
     def start_timeout(self, task: int, worker: str) -> None:
-        """Start the timeout of a task. It is long enough for one worker to do all assigned tasks.
+        """Start the timeout of a task. It allows for the task's own work, and `discount_backlog` for that of others."""
+        now = self.clock.now()
+        timeout = self.backoffs.setdefault(task, Backoff(self.role, "task_timeout")).next_wait()
+        self.running[task] = RunningTask(worker, now, timeout, deadline=now + self.options.work + timeout)
+        self.assigned_at[worker, task] = now
+
+    def discount_backlog(self, task: int, worker: str) -> None:
+        """Move the deadlines of a worker's other tasks by the time that it has just spent on this one.
 
         A fixed timeout would fail under load. With 30 tasks of 10 ms at one worker, the last waits 300 ms, and would
         miss a timeout of 150 ms. The leader would assign it again, and the first result would no longer count. That
-        adds work, so the backlog would never end.
+        adds work, so the backlog would never end. A queued task counts for the time since the previous result, and
+        not just for `work`, because the fsyncs of a long backlog add up too.
         """
-        backoff = self.backoffs.setdefault(task, Backoff(self.role, "task_timeout"))
-        timeout = max(backoff.next_wait(), len(self.running) * self.options.work)
-        self.running[task] = RunningTask(self.clock.now() + timeout, worker)
+        assigned_at = self.assigned_at.pop((worker, task), None)
+        if assigned_at is None:  # The worker has repeated its result.
+            return
+        now = self.clock.now()
+        previous_at = self.reported_at.get(worker, -math.inf)
+        self.reported_at[worker] = now
+        was_queued = assigned_at < previous_at
+        began_at = previous_at if was_queued else now - self.options.work
+        for other in self.running.values():
+            # An assignment may overtake another, but not by a whole timeout. Then the other one is lost, and must
+            # become late even if the worker is always busy.
+            may_be_ahead = assigned_at < other.assigned_at + other.timeout
+            if other.worker == worker and may_be_ahead:
+                other.deadline += now - max(began_at, other.assigned_at)
 
     def forget(self, task: int) -> None:
         """Stop the timeout of a task that is done."""

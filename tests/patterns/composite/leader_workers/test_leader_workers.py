@@ -6,6 +6,8 @@ A hot standby gets each change from the leader. A cold one starts from a checkpo
 from collections import Counter
 
 import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
 
 from chaosctl.analysis.history.calls import successful_calls
 from chaosctl.node.clock import ForwardClock
@@ -13,9 +15,11 @@ from chaosctl.node.role import Role
 from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
 from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions, SteppedDown, View
 from chaosctl.patterns.composite.leader_workers.table import TaskTable
+from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.units import to_ns
+from tests.conftest import Run, plan_of
 from tests.patterns.fake_calls import FakeCalls
-from tests.patterns.runs import sent_messages
+from tests.patterns.runs import sent_messages, with_faults
 
 DURATION_NS = to_ns(1.1)  # The duration of ONE_TASK.
 ONE_TASK = """
@@ -75,6 +79,13 @@ script = [
 ]
 """
 
+BUSY_WORKERS = """
+duration = "1s"
+grace = "2s"
+system = { pattern = "leader-workers" }
+workload = { clients = 4, timeout = "5s" }
+"""
+
 TASK_MESSAGES = {"submit", "accept", "assign", "done", "release", "append", "append_ok", "submit_ok"}
 
 
@@ -114,6 +125,34 @@ def test_only_a_cold_standby_recovers_tasks_from_workers(simulate):
 def test_only_a_cold_standby_takes_time_to_start(standby, startup_s, simulate):
     run = simulate(TWO_TASKS_AND_A_CRASH, overrides=[f'system.options.standby="{standby}"'])
     assert run.metric("failover-time") == pytest.approx(SUSPECT_S + startup_s, abs=0.05)
+
+
+@pytest.mark.thorough
+@settings(max_examples=3)
+@given(work_ms=st.integers(20, 300), sync_ms=st.integers(0, 10), clients=st.integers(1, 8), nodes=st.integers(3, 5))
+@example(work_ms=50, sync_ms=1, clients=4, nodes=3)
+@example(work_ms=300, sync_ms=1, clients=6, nodes=3)  # One task takes longer than `task_timeout`.
+@example(work_ms=10, sync_ms=10, clients=50, nodes=3)  # So do the fsyncs of the backlog.
+def test_no_task_is_repeated_without_a_fault(work_ms, sync_ms, clients, nodes):
+    overrides = [
+        f"system.options.work={work_ms}ms",
+        f"disk.sync={sync_ms}ms",
+        f"workload.clients={clients}",
+        f"system.nodes={nodes}",
+    ]
+    run = Run(run_in_simulation(plan_of(BUSY_WORKERS, seed=1, overrides=overrides), None))
+    started = Counter(event["task"] for event in run.events("started") if "task" in event)
+    assert set(started.values()) == {1}
+
+
+@pytest.mark.thorough
+def test_lost_assignment_is_repeated_although_its_worker_is_always_busy(simulate):
+    loss = {"kind": "loss", "probability": 1.0, "match": {"message": "assign", "nth": 6}}
+    run = simulate(BUSY_WORKERS, overrides=["system.options.work=50ms", with_faults(loss)])
+    backlog_ms = 4 * 50
+    timeout_ms = 150
+    # The task waits for the backlog twice, and for the tasks that may have overtaken it within one timeout.
+    assert backlog_ms + timeout_ms < run.metric("latency-max") < 2 * (backlog_ms + timeout_ms) + 100
 
 
 @pytest.mark.conformance
