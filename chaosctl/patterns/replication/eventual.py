@@ -612,7 +612,9 @@ class EventualOptions(Options, frozen=True):
     replica_timeout: Timeout = 0.15
     """Time until a replica counts as unresponsive."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a request without enough responses fails."""
+    """Time until a node fails a request without enough responses. A client that is not `pinned` resends a failed read
+    to another node, so it may wait this long for each node.
+    """
 
     def why_writes_may_be_lost(self) -> str:
         """Return why a register loses writes, unless it keeps siblings."""

@@ -620,7 +620,9 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     limit: int = 0
     """Highest balance of an account. A message that would exceed it becomes a dead letter. 0 means no limit."""
     half_timeout: Timeout = 0.1
-    """How long a producer waits for the broker."""
+    """How long a producer waits for the broker to acknowledge a half message. It then rejects the request. A client
+    that is not `pinned` resends it to another node, so it may wait this long for each node.
+    """
     check_after: Timeout = 0.15
     """Time until the broker checks back for the outcome of a transaction."""
     max_checks: Annotated[int, msgspec.Meta(ge=0)] = 0

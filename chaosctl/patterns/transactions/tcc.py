@@ -424,7 +424,9 @@ class TccOptions(AccountOptions, frozen=True):
     """The accounts and timeouts of the protocol."""
 
     try_timeout: Timeout = 0.1
-    """A transaction without all responses to Try by then is cancelled."""
+    """How long the manager waits for the response to each Try before it cancels the transaction. It sends one Try
+    after the other, so all of them together may take longer.
+    """
     retry: Retry = 0.05
     """Time until an unacknowledged Confirm or Cancel is retried."""
     lock_timeout: Timeout = accounts.VOTE_LOCK_TIMEOUT_S
