@@ -315,6 +315,8 @@ class ResourceManager(Role["MessageTransactionOptions"]):
         async with self.database.transaction("local" if len(legs_by_node) > 1 else "one-shard") as transaction:
             if await transaction.get(f"outcome/{forward.gid}", LocalOutcome) is not None:
                 return  # The request came twice, or a check came first.
+            if objection := await accounts.find_objection(transaction, legs_by_node[self.node_id], self.options.limit):
+                raise RpcError(ErrorCode.ABORT, objection)
             await accounts.apply_effects(transaction, legs_by_node[self.node_id])
             await transaction.put(f"outcome/{forward.gid}", LocalOutcome.COMMIT)
             self.emit(
@@ -618,7 +620,9 @@ class MessageTransactionOptions(AccountOptions, frozen=True):
     """
 
     limit: int = 0
-    """Highest balance of an account. A message that would exceed it becomes a dead letter. 0 means no limit."""
+    """Highest balance of an account. A transfer within one node that would exceed it is rejected, and a message that
+    would exceed it becomes a dead letter. 0 means no limit.
+    """
     half_timeout: Timeout = 0.1
     """How long a producer waits for the broker to acknowledge a half message. It then rejects the request. A client
     that is not `pinned` resends it to another node, so it may wait this long for each node.

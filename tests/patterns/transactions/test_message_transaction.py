@@ -11,6 +11,12 @@ import pytest
 from chaosctl.support.units import NS_PER_MS
 from tests.patterns.runs import crash_at, final_balances, sent_messages, transfer, with_faults, with_script
 
+BARE = """
+duration = "1s"
+seed = 1
+system = { pattern = "message-transaction" }
+"""
+
 RETRY_MS = 100  # The default time between the first two deliveries.
 SLOW_SYNC_MS = 200
 SLOW_DISK_FOR_THE_COMMIT = {
@@ -51,6 +57,23 @@ def test_dead_letter_takes_effect_only_if_an_operator_redelivers_it(simulate):
     assert simulate("message-transaction/dead-letter").verdict == "pass"
     without_operator = simulate("message-transaction/dead-letter", overrides=[with_faults()])
     assert (without_operator.verdict, without_operator.metric("dead-letters")) == ("fail", 1)
+
+
+@pytest.mark.parametrize("pattern", ["message-transaction", "outbox"])
+@pytest.mark.parametrize(("limit", "outcome"), [(149, "fail"), (150, "ok")])
+def test_limit_holds_for_a_transfer_within_one_node(simulate, pattern, limit, outcome):
+    step = {"at": "100ms", "node": "n2", "f": "transfer", "value": {"from": "a0", "to": "a6", "amount": 50}}
+    run = simulate(BARE, overrides=[f"system.pattern={pattern}", f"system.options.limit={limit}", with_script(step)])
+    assert not run.violated, run.why
+    assert run.outcomes("transfer") == [outcome]
+
+
+@pytest.mark.parametrize("tries", [1, 4])
+def test_dead_letter_was_delivered_as_often_as_tries_says(simulate, tries):
+    step = {"at": "100ms", "node": "n2", "f": "transfer", "value": {"from": "a0", "to": "a1", "amount": 50}}
+    run = simulate(BARE, overrides=["system.options.limit=100", f"system.options.tries={tries}", with_script(step)])
+    assert len(send_times(run, "deliver_parcel")) == tries
+    assert (run.metric("dead-letters"), run.metric("redeliveries")) == (1, tries - 1)
 
 
 def test_ack_during_a_repeated_commit_counts(simulate):
