@@ -131,3 +131,10 @@ def test_screen_says_why_no_standby_took_over(pattern, nodes, fault, reason):
 @pytest.mark.thorough
 def test_diagram_without_a_fault_shows_a_transaction_that_succeeded():
     assert "Confirm" in screen("tcc")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("system", ["nodes = 3", 'broken = "no-dedup"'])
+def test_screen_says_that_the_broker_ignored_a_second_commit(system):
+    duplicate = 'kind = "duplicate", message = "end", at = "1s", duration = "1s"'
+    assert re.search(r"n1 ignores (a|the) second commit", screen("message-transaction", duplicate, system=system))

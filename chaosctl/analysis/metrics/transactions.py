@@ -151,7 +151,8 @@ class DuplicatesAbsorbed:
     """Messages and steps that were deduplicated, and so had no effect.
 
     These are messages of an outbox or broker, prepares and commits, Try, Confirm and Cancel, and steps and
-    compensations. Aborts of two-phase commit do not count, because nodes do not record them.
+    compensations. A second commit that a broker ignores counts too. Aborts of two-phase commit do not count, because
+    nodes do not record them.
     """
 
     unit: ClassVar[str] = "messages"
@@ -161,9 +162,9 @@ class DuplicatesAbsorbed:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing without transactions."""
-        times_ns = [event.time for event in observed.events("absorbed")]
+        times_ns = [event.time for event in observed.events("absorbed", "commit_ignored")]
         # Every delivery is a sample: the duplicates, the first prepare of a transaction, and each stored message.
-        deliveries = observed.events("absorbed", "prepared", "message_stored")
+        deliveries = observed.events("absorbed", "commit_ignored", "prepared", "message_stored")
         return counts_by_phase(observed, times_ns, samples=len(deliveries))
 
 

@@ -187,6 +187,15 @@ class GaveUp(Event):
     is_milestone = True
 
 
+class CommitIgnored(Event):
+    """The broker got a second commit of a message. RocketMQ may deliver such a message twice, but this one does not."""
+
+    gid: str
+
+    caption = "ignores a second commit"
+    is_milestone = True
+
+
 class DeadLettered(Event):
     """The broker gave up a message. It delivers it again if an operator wants this."""
 
@@ -426,7 +435,7 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
     By default, the broker checks back for ever. With `max_checks` it discards the message in the end, as RocketMQ does
     (`transactionCheckMax`). If the producer had committed, the transfer then stays incomplete.
 
-    On disk: `message/`, `dead/` (dead letters) and `over/` (gids of messages that are done).
+    On disk: `message/`, `dead/` (dead letters) and `over/` (for each message that is done, whether it was committed).
     """
 
     async def start(self) -> None:
@@ -507,6 +516,8 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
 
     async def on_end(self, end: End) -> None:
         """Commit a half message, or delete it. The first outcome counts."""
+        if end.outcome == LocalOutcome.COMMIT and self.is_committed(end.gid):
+            self.emit(CommitIgnored(gid=end.gid))
         stored = self.stored(end.gid)
         if stored is None or not stored.is_half:
             return
@@ -517,6 +528,12 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
         self.store.put(f"message/{end.gid}", stored)
         await self.store.sync("commit")  # A consumer must not see a message that a crash turns back into a half.
         await self.deliver_until_answered(end.gid, stored.failures)
+
+    def is_committed(self, gid: str) -> bool:
+        """Return whether this message was committed, even if it is done or a dead letter by now."""
+        if stored := self.stored(gid):
+            return not stored.is_half
+        return self.store.get(f"dead/{gid}", Any) is not None or self.store.get(f"over/{gid}", bool, default=False)
 
     async def deliver_until_answered(self, gid: str, failures: int) -> None:
         """Step 6: send each consumer its part, again and again, until all have consumed it.
@@ -570,11 +587,12 @@ class Broker(RedeliveringBroker["MessageTransactionOptions"]):
     async def mark_done(self, gid: str) -> None:
         """Delete a message, and save that it is done."""
         stored = self.stored(gid)
-        if stored is not None and stored.is_half:
+        is_withdrawn = stored is not None and stored.is_half
+        if is_withdrawn:
             self.emit(MessageWithdrawn(message=gid), durable=True)
         self.store.delete(f"message/{gid}")
         self.store.delete(f"dead/{gid}")
-        self.store.put(f"over/{gid}", value=True)
+        self.store.put(f"over/{gid}", value=not is_withdrawn)
         self.emit(MessageDone(message=gid), durable=True)
         await self.store.sync("over")
 
@@ -745,6 +763,7 @@ MESSAGE_TRANSACTION = Pattern(
         Check: "check-back: did you commit?",
         GaveUp: "discards the half message after check-back {checks}",
         End: "the producer tells the broker: {outcome}",
+        CommitIgnored: "ignores the second commit, and delivers only once",
         Deliver: "the broker delivers the message",
     },
     target_words={"participant": "resource-manager"},

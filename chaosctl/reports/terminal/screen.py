@@ -14,7 +14,7 @@ from chaosctl.reports.details.tables import problem_lines
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.terminal import parts
-from chaosctl.reports.timeline.facts import fact_rows
+from chaosctl.reports.timeline.facts import Fact, fact_rows
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 
 SCREEN_ROWS = 23
@@ -86,10 +86,18 @@ def _what_happened(summary: Summary, symbols: Symbols, width: int, limit: int) -
     if (fault_timeline := summary.fault_timeline) and len(fault_timeline.shown) > MIN_TIMELINE_ROWS:
         return Group("", parts.steps_table(fault_timeline.table(summary.run.recording, limit), width), "")
 
+    return Group(parts.facts_table(fact_rows(summary.run, _main_facts(summary), limit), width), "")
+
+
+def _main_facts(summary: Summary) -> list[Fact]:
+    """Return the facts for a first screen, or all of them if none stands out."""
     since_ns = Phases.of(summary.run.recording).faults_start_ns or 0
+    # A broken variant has no outline. If it passes, its milestones may tell what has kept the fault from its bug.
+    shows_milestones = bool(summary.run.experiment.system.broken) and summary.verdict == "pass"
     facts = []
     for fact in summary.facts:
         is_failover = fact.kind == "leads" and fact.time_ns > since_ns
-        if is_failover or not fact.is_minor:
+        is_shown_milestone = shows_milestones and bool(fact.event_name)
+        if is_failover or is_shown_milestone or not fact.is_minor:
             facts.append(fact)
-    return Group(parts.facts_table(fact_rows(summary.run, facts or summary.facts, limit), width), "")
+    return facts or summary.facts

@@ -76,6 +76,28 @@ def test_dead_letter_was_delivered_as_often_as_tries_says(simulate, tries):
     assert (run.metric("dead-letters"), run.metric("redeliveries")) == (1, tries - 1)
 
 
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"kind": "duplicate", "match": {"message": "end", "nth": 1}},
+        # The response to the check-back commits the message, which is done before the original commit arrives.
+        {"kind": "delay", "match": {"message": "end", "nth": 1}, "amount": "400ms"},
+    ],
+    ids=["at once", "when the message is done"],
+)
+def test_broker_reports_that_it_ignores_a_second_commit(simulate, fault):
+    run = simulate("message-transaction/explore", overrides=["system.broken=no-dedup", with_faults(fault)])
+    assert not run.violated
+    assert len(run.events("commit_ignored")) == run.metric("duplicates-absorbed") == 1
+
+
+def test_commit_of_a_discarded_message_is_no_second_commit(simulate):
+    late = {"kind": "delay", "message": "end", "amount": "500ms"}
+    run = simulate("message-transaction/explore", overrides=["system.options.max_checks=1", with_faults(late)])
+    assert run.events("gave_up")
+    assert not run.events("commit_ignored")
+
+
 def test_ack_during_a_repeated_commit_counts(simulate):
     """The broker loses a commit in a crash, and the consumer's ack arrives while it syncs that commit again."""
     restart_ms = 50
