@@ -50,7 +50,7 @@ def measure(size: Size) -> Iterator[Row]:
     leaders = messages = 0
     start_s = time.process_time()
     for job in _jobs("raft", "", budget_s / 4):
-        events = list(simulate_drawn(plan_of(job)).recording.events)
+        events = list(simulate_drawn(plan_of(job), stated_keys=()).recording.events)
         leaders += sum(row.event == "became_leader" for row in events) - 1
         messages += events[-1].after_message
     cpu_s = time.process_time() - start_s

@@ -10,7 +10,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.errors import BadInput
 from tests.cli.commands import run_chaosctl
 from tests.conftest import SHORT_PAXOS, plan_of
@@ -220,7 +220,7 @@ def test_a_key_belongs_only_to_the_faults_that_accept_it(key, is_of_partition):
 def test_a_threshold_without_its_phase_gets_the_words_with_which_it_passes(pattern, threshold):
     def judge(text):
         split = fault('kind = "partition"; groups = [["n1"], ["n2"], ["n3"]]; duration = "800ms"', pattern)
-        run = simulate_to_verdict(plan_of(f'workload.rate = 40\nexpect.thresholds = ["{text}"]\n{split}'), None)
+        run = run_in_simulation(plan_of(f'workload.rate = 40\nexpect.thresholds = ["{text}"]\n{split}'), None)
         return run.verdict.thresholds[0]
 
     [words] = re.findall(r'If you meant "(.*)"', judge(threshold).evidence[-1].text)

@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.analysis.verdict import decide
 from chaosctl.cli.app import app
-from chaosctl.runner.search_runs import simulate_to_verdict
+from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.baseline import gate_of
 from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job
 from chaosctl.search.compare.document import as_document
@@ -63,7 +63,7 @@ COMMANDS = ("sweep", "compare", "versions", "range", "baseline")
 
 @cache
 def real_run(expected):
-    return simulate_to_verdict(plan_of(FILE + EXPECTATIONS[expected], 0), None)
+    return run_in_simulation(plan_of(FILE + EXPECTATIONS[expected], 0), None)
 
 
 @cache

@@ -110,14 +110,14 @@ def test_restarted_primary_refuses_no_copy_of_a_write_that_it_has_done(simulate)
 
 @pytest.mark.thorough
 def test_task_in_a_backlog_that_still_shrinks_is_not_lost():
-    """One worker does 50 tasks per second, and gets 300 in 2 s. A search waits until it has done them."""
+    """One worker does 50 tasks per second, and gets 300 in 2 s. `explore` waits until it has done them."""
     text = """
     duration = "1500ms"
     grace = "500ms"
     system = { pattern = "leader-workers", options = { work = "20ms" } }
     workload = { rate = 150, timeout = "300ms" }
     """
-    assert run_seed(SeedJob(text, 1)).verdict == "pass"
+    assert run_seed(SeedJob(text, 1, schedule=())).verdict == "pass"
 
 
 @pytest.mark.thorough

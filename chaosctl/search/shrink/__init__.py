@@ -30,7 +30,7 @@ from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.search_runs import judge_in_simulation, simulate_to_verdict
+from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.runner.slow_motion import run_slow_enough
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.reduction import Reduction, ValueChange
@@ -151,11 +151,6 @@ def _reproduce(experiment: Experiment) -> ShrinkResult:
     """Run the original experiment until it fails, and return it as the first result. Raises BadInput otherwise."""
     plan = _plan(experiment)
     is_simulated = plan.subject.default_runtime == "simulation"
-    if is_simulated:
-        # A run may end too early to prove a failure, such as replicas that never agree again.
-        # `simulate_to_verdict` then extends it, and we shrink that longer plan.
-        plan = simulate_to_verdict(plan, None).plan
-
     for _ in range(1 if is_simulated else RUNS_PER_PROPOSAL):
         summary = _run(plan, is_simulated=is_simulated)
         if summary.violated:
