@@ -7,8 +7,8 @@ Each subject names the `Explorer` that makes its runs. That of patterns and node
 3. The seeds of a swarm find bugs that need several faults (`swarm/`). They take turns with the single faults, of which
    there may be thousands.
 
-Only a simulation reaches the same sites again, so nodes on processes get only the last part. Thresholds on metrics are
-ignored, because their author chose them for the experiment's own faults.
+Only a simulation reaches the same sites again, so nodes on processes get only the last part. Of the file's
+thresholds, only those that forbid damage apply (`kept_thresholds.py`).
 """
 
 from collections.abc import Callable

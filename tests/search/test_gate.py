@@ -71,7 +71,7 @@ def judged(drawn, expected):
     run = real_run(expected)
     checks = {"linearizable": CheckResult(Verdict(drawn.bug), "So."), "other": CheckResult(Verdict(drawn.other), "So.")}
     thresholds = [
-        ThresholdResult(metric="lost-writes", result=Verdict(drawn.limit), max=5, value=9, why="So."),
+        ThresholdResult(metric="lost-writes", result=Verdict(drawn.limit), max=5.0, value=9, why="So."),
         ThresholdResult(metric="lost-writes", result=Verdict(drawn.demand), min=1, value=0, why="So."),
     ]
     with patch.multiple(decide, judge_checks=lambda *_: checks, judge_thresholds=lambda *_: thresholds):

@@ -4,7 +4,7 @@
 A user's own metric is a Python file, and its path serves as its name. The runner calls `measure_all` after each run.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 
 from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
@@ -130,9 +130,14 @@ def measures_damage(name: str) -> bool:
     return name in METRICS and getattr(load(name), "measures_damage", False)
 
 
-@garbage_collector.paused()
 def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
     """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""
+    return measure(recording, (*METRICS, *own))
+
+
+@garbage_collector.paused()
+def measure(recording: "Recording", names: Iterable[str]) -> RunMetrics:
+    """Return those of these metrics that the run has values of."""
     if recording.info.setup.is_counterexample:  # Its times are made up, so no number would describe the system.
         return RunMetrics()
     # Imported late: `chaosctl validate` needs only the names above, and should start fast.
@@ -141,7 +146,7 @@ def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
 
     observed = Observed(recording)
     measured = {}
-    for name in (*METRICS, *own):
+    for name in names:
         metric = load(name)
         try:
             with progress.step(f"Measuring {name}"):

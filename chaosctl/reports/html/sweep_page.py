@@ -2,6 +2,7 @@
 
 It is rendered from the sweep's JSON document. From the top, it has:
 
+- the thresholds, each with its worst seed;
 - the failures, grouped by the checks that failed, each with a link to the page of one such run;
 - the seeds without a verdict, because their run ended in an error or its result was unknown;
 - how far each metric spreads over the seeds.
@@ -40,7 +41,8 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
     worst = TitledTable(
         "Single run", heads=(), rows=[] if document["groups"] else list(runs.items()), note=WORST_RUN_NOTE
     )
-    tables = [*failure_tables(document, runs), worst, undecided_table(document), *_metric_tables(document)]
+    tables = [_threshold_table(document), *failure_tables(document, runs), worst, undecided_table(document)]
+    tables += _metric_tables(document)
     return render_search_page("exploration" if document["swarm"] else "sweep", header, [*tables])
 
 
@@ -73,6 +75,14 @@ def undecided_table(document: SweepDocument) -> TitledTable:
     rows = [(f"{group['count']:,}", sweep_text.seed_list(group), printable(group["why"])) for group in groups]
     rows += [("1", printable(seed), printable(why)) for seed, why in document["died"].items()]
     return TitledTable("Seeds without a verdict", ("number", "seeds", "reason"), rows)
+
+
+def _threshold_table(document: SweepDocument) -> TitledTable:
+    rows = []
+    for threshold in sweep_text.shown_thresholds(document):
+        verdict = sweep_text.threshold_verdict(threshold)
+        rows.append((sweep_text.threshold_label(threshold), verdict, sweep_text.threshold_text(threshold)))
+    return TitledTable("Thresholds", ("threshold", "result", "worst seed"), rows)
 
 
 def _metric_tables(document: SweepDocument) -> Iterator[TitledTable]:

@@ -5,6 +5,9 @@
       Faults that had an effect: crash 3
       Leader changes: 3
 
+    thresholds
+      ✓ downtime below 0.5 s: 0.16 s with seed 2, the worst. Met by 3 of 3 seeds.
+
     metrics           min       p5   median      p95      max
     availability  87.55 %  87.55 %  87.86 %  88.23 %  88.23 %
 
@@ -20,14 +23,17 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
+from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.experiment.values import toml_text
+from chaosctl.reports.details.tables import threshold_name
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.terminal.parts import wrap_text
 from chaosctl.reports.wording.commands import rerun_command
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     CLOSED_LOOP_NOTE,
+    format_limits,
+    format_measured,
     format_metric,
     join_nonempty,
     with_uncertainty,
@@ -61,6 +67,7 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     lines.append(f"  Tested: {tested_line(document)}")
     for line in coverage(document):
         lines.append(wrap_text(f"  {line}", width, subsequent_indent="    "))
+    lines += _threshold_lines(document, symbols, width)
     lines += seed_lines(document, width)
     lines += _metrics_table(document, width)
     return "\n".join(lines)
@@ -112,7 +119,8 @@ def tested_line(document: SweepDocument) -> str:
 
 def coverage(document: SweepDocument) -> Iterator[str]:
     """Describe what the seeds exercised: their swarm choices, their faults, and the steps that never occurred."""
-    # After a failure, `explore` has stopped early, so there is no coverage to judge.
+    yield from _thresholds_of_exploration(document)
+    # After a failure, `explore` has stopped early, so there is no other coverage to judge.
     if document["swarm"] and document["failed"]:
         return
     if count := document["untried_single_faults"]:
@@ -225,6 +233,58 @@ def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
 def _format_rate(share: float) -> str:
     digits = 2 if share < 0.995 else 3  # With two digits, 100 would be 1e+02.
     return f"{100 * share:.{digits}g} %"
+
+
+# Thresholds.
+
+
+def threshold_label(threshold: SweptThreshold) -> str:
+    """Return what a threshold demands, such as "availability (faults) at least 99 %"."""
+    worst = threshold["worst"]
+    limits = format_limits(worst.min, worst.max, threshold["unit"], strict=worst.strict)
+    return printable(f"{threshold_name(worst)} {limits}")
+
+
+def threshold_verdict(threshold: SweptThreshold) -> str:
+    """Return the worst result that any seed had."""
+    if threshold["failed"]:
+        return "fail"
+    return "unknown" if threshold["unknown"] or not threshold["passed"] else "pass"
+
+
+def threshold_text(threshold: SweptThreshold) -> str:
+    """Return the worst value with its seed, and how many seeds have met the threshold."""
+    seeds = threshold["passed"] + threshold["failed"] + threshold["unknown"]
+    counts = f"Met by {threshold['passed']:,} of {seeds:,} {plural(seeds, 'seed')}"
+    if threshold["unknown"]:
+        counts += f", unknown in {threshold['unknown']:,}"
+    worst = threshold["worst"]
+    if worst.value is None or not worst.samples:
+        return f"not measured. {counts}."
+    return printable(f"{format_measured(worst, threshold['unit'])} with seed {threshold['seed']}, the worst. {counts}.")
+
+
+def shown_thresholds(document: SweepDocument) -> list[SweptThreshold]:
+    """Return the thresholds that get a line with their worst seed. In `explore`, a seed does not identify a run."""
+    return [] if document["swarm"] else document["thresholds"]
+
+
+def _threshold_lines(document: SweepDocument, symbols: Symbols, width: int) -> Iterator[str]:
+    if thresholds := shown_thresholds(document):
+        yield from ("", "thresholds")
+    for threshold in thresholds:
+        prefix = f"  {symbols.verdicts[threshold_verdict(threshold)]} "
+        text = f"{threshold_label(threshold)}: {threshold_text(threshold)}"
+        yield from wrap_words(text, width, prefix=prefix, indent="    ")
+
+
+def _thresholds_of_exploration(document: SweepDocument) -> Iterator[str]:
+    if not document["swarm"]:
+        return
+    if tried := [threshold_label(each) for each in document["thresholds"] if each["is_tried"]]:
+        yield f"Thresholds that were applied: {'; '.join(tried)}"
+    if untried := [threshold_label(each) for each in document["thresholds"] if not each["is_tried"]]:
+        yield f"Not tried: thresholds that apply only to the faults of `chaosctl run`: {'; '.join(untried)}"
 
 
 # The table of metrics.

@@ -280,7 +280,8 @@ def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
     Most files leave the grace period to a default, but only a value in the experiment can shrink, so we write it in. We
     also remove the thresholds that were met, because they are no part of the failure.
     """
-    return plan.experiment.without_thresholds(kept_metrics=violated).model_copy(update={"grace": plan.grace_s})
+    missed = [threshold for threshold in plan.experiment.expect.thresholds if threshold.metric in violated]
+    return plan.experiment.without_thresholds(kept=missed).model_copy(update={"grace": plan.grace_s})
 
 
 def _plan(experiment: Experiment) -> Plan:

@@ -6,14 +6,19 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, get_args
 
+from chaosctl.analysis.history.files.findings import ThresholdResult, Verdict
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE, SCHEMA_VERSION
 from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument
+from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.analysis.metrics.vulnerable_step import describe_misses
+from chaosctl.analysis.verdict.result import SEVERITY_ORDER
+from chaosctl.analysis.verdict.thresholds import threshold_of, without_result
+from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.system_text import system_with_options
 from chaosctl.node.pattern import Tolerated
 from chaosctl.runner.subjects import subject_of
+from chaosctl.search.kept_thresholds import forbids_damage
 from chaosctl.search.schedules import describe_schedule
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, RunKind, SeedResult
 from chaosctl.search.sweep import Sweep
@@ -65,7 +70,8 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "rate_below": state.rate_bound(),
         "rate_between": state.rate_interval(),
         "unknown_reasons": state.unknown_reasons(),
-        "unexcused": state.gate.unexcused_texts(state.as_runs(), state.experiment),
+        "unexcused": state.gate.unexcused_texts(state.as_runs()),
+        "thresholds": [_swept_threshold(threshold, state) for threshold in state.experiment.expect.thresholds],
         "groups": [_failure_group(name, group, failure_folders) for name, group in state.failure_groups().items()],
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
         "errors": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
@@ -120,6 +126,37 @@ def _kind_text(result: SeedResult) -> str:
             return "a single fault"
         case RunKind.SEED:
             return result.chosen_faults or "random faults"
+
+
+def _swept_threshold(threshold: Threshold, state: Sweep) -> SweptThreshold:
+    runs: list[tuple[int, ThresholdResult]] = []
+    for result in sorted(state.results, key=lambda result: result.seed):
+        # We cannot go by the position, because a run of `explore` has only some of the file's thresholds.
+        if judged := next((each for each in result.thresholds if threshold_of(each) == threshold), None):
+            runs.append((result.seed, judged))
+    seed, worst = min(runs, key=lambda run: _worst_first(run[1]), default=(None, without_result(threshold)))
+    counts = Counter(judged.result for _seed, judged in runs)
+    return {
+        "worst": worst,
+        "seed": seed,
+        "unit": load(threshold.metric).unit,
+        "passed": counts[Verdict.PASS],
+        "failed": counts[Verdict.FAIL],
+        "unknown": counts[Verdict.UNKNOWN],
+        "is_tried": not state.options.is_exploration or forbids_damage(threshold),
+    }
+
+
+def _worst_first(judged: ThresholdResult) -> tuple[int, float]:
+    """Return a sort key: the worst verdict, and then the smallest margin to a limit. A run without a value is last."""
+    if judged.value is None or not judged.samples:
+        return len(SEVERITY_ORDER), 0
+    margins = []
+    if judged.min is not None:
+        margins.append(judged.value - judged.min)
+    if judged.max is not None:
+        margins.append(judged.max - judged.value)
+    return SEVERITY_ORDER.index(judged.result), min(margins)
 
 
 def _failure_group(violates: str, group: list[SeedResult], folders: Mapping[str, Path]) -> FailureGroup:

@@ -30,6 +30,7 @@ ALL_PASSED = {
     "rate_between": None,
     "exit_code": 0,
     "unknown_reasons": [],
+    "thresholds": [],
     "groups": [],
     "unknown": [],
     "errors": [],

@@ -147,6 +147,14 @@ def test_own_faults_give_way_to_the_defaults_of_steps_and_only_a_promise_stays_a
 
 
 @pytest.mark.thorough
+def test_drawn_steps_keep_what_forbids_damage_and_accept_the_losses_of_the_file():
+    thresholds = 'expect.thresholds=["lost-writes <= 5", "stale-reads == 0", "stale-reads == 0 during faults"]'
+    (experiment,) = drawn_experiments(OWN_FAULTS, thresholds, seeds=[0])
+    assert [(each.metric, each.phase) for each in experiment.expect.thresholds] == [("stale-reads", "all")]
+    assert experiment.accepted_lost_writes > 5
+
+
+@pytest.mark.thorough
 def test_a_duration_that_stretches_the_default_plan_stretches_the_steps():
     def shortest_partition_s(*overrides):
         return min(fault.duration.low for fault in drawn_faults(STORE, *overrides) if isinstance(fault, Partition))

@@ -1,0 +1,31 @@
+"""Which thresholds of a file still apply when `explore` replaces its faults.
+
+Most thresholds were chosen for the faults of the file, so a correct system may miss them under more or longer faults.
+But one that forbids damage altogether, such as `stale-reads == 0`, is an invariant, which no fault excuses.
+"""
+
+from chaosctl.analysis.metrics import load
+from chaosctl.experiment.model import Experiment, Threshold
+
+DUAL_LEADER_TIME = "dual-leader-time"
+"""A second leader damages no data by itself. But a file that allows it no time at all states an invariant too."""
+
+CONTINUOUS_UNITS = ("share", "s")
+"""The other metrics of damage are counts, so a limit below 1 leaves them only 0."""
+
+
+def for_chosen_faults(experiment: Experiment) -> Experiment:
+    """Return the experiment with only the thresholds that forbid damage. It accepts the same losses."""
+    return experiment.without_thresholds(kept=filter(forbids_damage, experiment.expect.thresholds))
+
+
+def forbids_damage(threshold: Threshold) -> bool:
+    """Return whether a threshold allows no damage anywhere in a run. A phase or a side refers to the file's faults."""
+    selectors = (threshold.side, threshold.region, threshold.fault, threshold.f, threshold.type)
+    if threshold.phase != "all" or any(selectors):
+        return False
+    metric = load(threshold.metric)
+    if not (getattr(metric, "measures_damage", False) or threshold.metric == DUAL_LEADER_TIME):
+        return False
+    _lowest, highest = threshold.allowed
+    return highest <= 0 if metric.unit in CONTINUOUS_UNITS else highest < 1

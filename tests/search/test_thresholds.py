@@ -1,0 +1,113 @@
+"""Thresholds in searches: `sweep` shows each with its worst seed, and `explore` applies those that forbid damage."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.experiment.values import toml_text
+from tests.cli.json_schema import schema_errors
+
+pytestmark = pytest.mark.usefixtures("without_workers")
+
+EVENTUAL = """duration = "600ms"
+grace = "200ms"
+system.pattern = "eventual"
+system.nodes = 3
+workload.rate = 10
+faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "200ms", duration = "300ms" }]
+"""
+
+OUTAGE = """duration = "600ms"
+grace = "200ms"
+system.pattern = "single"
+workload.rate = 50
+faults = [{ kind = "crash", target = "n1", at = "100ms", duration = { random = ["100ms", "400ms"] } }]
+"""
+
+
+def write(text, *thresholds):
+    Path("e.toml").write_text(f"{text}expect.thresholds = {toml_text(list(thresholds))}")
+
+
+def chaosctl(line):
+    return CliRunner().invoke(app, shlex.split(line), env={"COLUMNS": "200"}, catch_exceptions=False)
+
+
+def json_of(line):
+    return json.loads(chaosctl(f"{line} --json").stdout)
+
+
+# sweep.
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("sign", "worst_of"), [(">=", min), ("<=", max)])
+def test_a_sweep_shows_the_worst_seed_of_a_threshold_whether_it_passes_or_fails(sign, worst_of):
+    write(OUTAGE)
+    values = [json_of(f"run --simulate e.toml --seed {seed}")["metrics"]["availability"] for seed in range(3)]
+    assert len(set(values)) == 3
+    worst = worst_of(values)
+    median = sorted(values)[1]
+
+    for limit, met_count in ((worst, 3), (median, 2)):
+        write(OUTAGE, f"availability {sign} {limit!r}")
+        document = json_of("sweep e.toml --seeds 3")
+        assert schema_errors("sweep", document) == []
+        [threshold] = document["thresholds"]
+        assert (threshold["seed"], threshold["worst"]["value"]) == (values.index(worst), worst)
+        text = f"with seed {values.index(worst)}, the worst. Met by {met_count} of 3 seeds."
+        assert text in chaosctl("sweep e.toml --seeds 3").stdout
+
+
+def test_a_threshold_that_no_seed_has_measured_gets_no_tick():
+    write(OUTAGE.replace('at = "100ms"', 'when = { event = "came_back", nth = 9 }'), "availability > 1% during faults")
+    result = chaosctl("sweep e.toml --seeds 1")
+    assert result.exit_code == 4
+    assert "? availability (faults) above 1 %: not measured. Met by 0 of 1 seed, unknown in 1." in result.stdout
+
+
+# explore.
+
+
+@pytest.mark.thorough
+def test_explore_fails_a_threshold_that_forbids_damage_and_leaves_a_file_that_repeats_it():
+    write(EVENTUAL, "availability >= 1% during faults", "lost-writes <= 5", "stale-reads == 0")
+    document = json_of("explore e.toml --seeds 20 --limit 1")
+    [failure] = document["groups"]
+    assert (document["exit_code"], failure["violates"]) == (1, "stale-reads")
+    repeated = json_of(f"run --simulate {failure['file']}")
+    assert [threshold["name"] for threshold in repeated["missed_thresholds"]] == ["stale-reads"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("threshold", "is_tried"),
+    [
+        ("stale-reads == 0", True),
+        ("lost-writes < 1", True),
+        ("stale-reads < 1%", False),
+        ("lost-writes <= 1", False),
+        ("stale-reads == 0 during faults", False),
+        ("downtime == 0", False),
+    ],
+)
+def test_explore_applies_or_lists_each_threshold(threshold, is_tried):
+    write(OUTAGE, threshold)
+    result = chaosctl("explore e.toml --seeds 1 --set workload.rate=10")
+    assert result.exit_code == 0
+    heading = "Thresholds that were applied" if is_tried else "Not tried: thresholds"
+    [line] = [line for line in result.stdout.splitlines() if threshold.split()[0] in line]
+    assert line.strip().startswith(heading)
+
+
+@pytest.mark.thorough
+def test_a_loss_that_the_file_accepts_does_not_fail_explore():
+    write(EVENTUAL)
+    [failure] = json_of("explore e.toml --seeds 10 --limit 1")["groups"]
+    assert "durability" in failure["violates"]
+    write(EVENTUAL, "lost-writes <= 1")
+    assert json_of(f"explore e.toml --seeds 1 --limit 1 --first-seed {failure['seeds'][0]}")["exit_code"] == 0
