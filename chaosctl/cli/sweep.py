@@ -4,13 +4,16 @@ This module handles the options and the output, and `search/sweep/` runs the see
 """
 
 import sys
+from collections.abc import Iterable
 from contextlib import nullcontext, redirect_stdout
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Self
 
 import typer
 
 from chaosctl.analysis.history.files.origin import Origin
+from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.cli.options import (
     AsCsv,
     Dask,
@@ -29,6 +32,7 @@ from chaosctl.cli.output import (
     write_page,
 )
 from chaosctl.cli.progress import searching
+from chaosctl.cli.report import NO_RESULT, JunitFile, save_junit
 from chaosctl.experiment.library import find_experiment
 from chaosctl.reports.ci import tidy_csv
 from chaosctl.reports.searches import sweep_text
@@ -39,7 +43,7 @@ from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.document import as_document
 from chaosctl.search.sweep.runner import keep_failures, keep_worst
 from chaosctl.search.sweep.runner import sweep as run_sweep
-from chaosctl.support.errors import BadInput, ExitCode, naming_errors
+from chaosctl.support.errors import BadInput, ChaosctlError, ExitCode, naming_errors
 
 DEFAULT_SEEDS = {"simulation": 100, "processes": 10}
 
@@ -59,6 +63,7 @@ def sweep(
     dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
+    junit: JunitFile = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per experiment.")] = False,
     as_csv: AsCsv = False,
     as_html: Annotated[bool, typer.Option("--html", help="Also write sweep.html.")] = False,
@@ -67,6 +72,8 @@ def sweep(
 
     chaosctl simulates built-in patterns on all cores. It runs real systems and your own nodes one at a time. If no seed
     fails, it shows an upper bound on the failure rate. To resume interrupted simulations, run the same command again.
+
+    Each seed has the verdict that chaosctl run gives it, and each threshold is shown with its worst seed.
     The exit code is 4 if a seed may have found a bug, or if more than 5 % of the seeds are unknown.
 
     To let chaosctl choose the faults, use chaosctl explore.
@@ -75,31 +82,72 @@ def sweep(
     """
     if as_csv and as_json:
         raise BadInput("--csv: cannot be combined with --json.")
-    experiments = expand_folders(experiments, print_notice)
-    plans = load_plans(experiments, seed=first_seed, overrides=overrides or [], simulate=True if dask else None)
-    limit_s = None if seconds is None else parse_seconds("--time", seconds)
-
+    overrides = overrides or []
     codes = []
     csv_runs: list[tidy_csv.MeasuredRun] = []
-    for name, plan in zip(experiments, plans, strict=True):
-        # With only a time limit, there are as many seeds as fit.
-        count = DEFAULT_SEEDS[plan.subject.default_runtime] if seeds is None and limit_s is None else seeds
-        options = SweepOptions(first_seed, count, limit_s, until_fail=until_fail)
-        origin = search_origin(find_experiment(name), overrides or [], {"--first-seed": first_seed, "--seeds": count})
-        pool = workers_for(plan, results, dask, workers)
-        with naming_errors(name, when=len(experiments) > 1):
-            with searching() as line:
-                result = run_sweep(plan.experiment, options, pool, results, lambda state: line.show(state.progress))
-            with redirect_stdout(sys.stderr) if as_csv else nullcontext():  # The summary explains the exit code.
-                show_sweep(result, origin, results, as_json=as_json, as_html=as_html)
-            csv_runs += tidy_csv.runs_of_sweep(result, origin.as_stored(results).text) if as_csv else ()
-        codes.append(result.exit_code)
-        if result.is_interrupted:
-            break
+    with _JunitReport(junit, " ".join(experiments)) as report:
+        experiments = expand_folders(experiments, print_notice)
+        plans = load_plans(experiments, seed=first_seed, overrides=overrides, simulate=True if dask else None)
+        limit_s = None if seconds is None else parse_seconds("--time", seconds)
+        report.await_results(experiments)
+
+        for name, plan in zip(experiments, plans, strict=True):
+            # With only a time limit, there are as many seeds as fit.
+            count = DEFAULT_SEEDS[plan.subject.default_runtime] if seeds is None and limit_s is None else seeds
+            options = SweepOptions(first_seed, count, limit_s, until_fail=until_fail)
+            origin = search_origin(find_experiment(name), overrides, {"--first-seed": first_seed, "--seeds": count})
+            pool = workers_for(plan, results, dask, workers)
+            with naming_errors(name, when=len(experiments) > 1):
+                with searching() as line:
+                    result = run_sweep(plan.experiment, options, pool, results, lambda now: line.show(now.progress))
+                with redirect_stdout(sys.stderr) if as_csv else nullcontext():  # The summary explains the exit code.
+                    report.add(name, show_sweep(result, origin, results, as_json=as_json, as_html=as_html))
+                csv_runs += tidy_csv.runs_of_sweep(result, origin.as_stored(results).text) if as_csv else ()
+            codes.append(result.exit_code)
+            if result.is_interrupted:
+                break
 
     if as_csv:
         print_data(tidy_csv.render(csv_runs))
     raise typer.Exit(ExitCode.worst(codes))
+
+
+@dataclass
+class _JunitReport:
+    """Keeps the file of `--junit` up to date, if there is one.
+
+    An experiment counts as an error until it has a result. So even after SIGKILL, CI finds no green file.
+    """
+
+    file: Path | None
+    command_name: str
+    """Stands for the experiments until they are loaded, and names an error that ends the command."""
+    _sweeps: dict[str, SweepDocument] = field(default_factory=dict)
+    _errors: dict[str, str] = field(default_factory=dict)
+
+    def __enter__(self) -> Self:
+        self.await_results([self.command_name])
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, ChaosctlError):
+            self._errors[self.command_name] = str(error)
+            self._write()
+
+    def await_results(self, names: Iterable[str]) -> None:
+        self._errors = dict.fromkeys(names, NO_RESULT)
+        self._write()
+
+    def add(self, name: str, document: SweepDocument) -> None:
+        self._sweeps[name] = document
+        self._errors.pop(name, None)
+        self._write()
+
+    def _write(self) -> None:
+        if self.file:
+            from chaosctl.reports.ci.junit import render_sweeps  # noqa: PLC0415 - slow to import.
+
+            save_junit(self.file, render_sweeps(self._sweeps, self._errors))
 
 
 def search_origin(file: Path, overrides: list[str], limits: dict[str, object]) -> Origin:
@@ -107,8 +155,8 @@ def search_origin(file: Path, overrides: list[str], limits: dict[str, object]) -
     return Origin.of(file, overrides, *(f"{option} {value}" for option, value in limits.items() if value))
 
 
-def show_sweep(result: Sweep, origin: Origin, results: Path, *, as_json: bool, as_html: bool) -> None:
-    """Record the failed runs of a sweep or an exploration, and print and save its document."""
+def show_sweep(result: Sweep, origin: Origin, results: Path, *, as_json: bool, as_html: bool) -> SweepDocument:
+    """Record the failed runs of a sweep or an exploration, and print, save and return its document."""
     folders = keep_failures(result, results)
     document = as_document(result, folders)
     print_document(document, sweep_text.render, as_json=as_json)
@@ -122,3 +170,4 @@ def show_sweep(result: Sweep, origin: Origin, results: Path, *, as_json: bool, a
             folders = {"worst run": worst}
         runs = {name: write_run_page(run, folder) for name, run in folders.items()}
         write_page(folder / f"{result.options.command}.html", sweep_page(document, runs))
+    return document

@@ -3,23 +3,29 @@
 import json
 import shlex
 from pathlib import Path
+from unittest.mock import Mock
+from xml.etree import ElementTree as ET
 
 import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
+from chaosctl.search.pool.local import Pool
 from tests.cli.json_schema import schema_errors
 
 pytestmark = pytest.mark.usefixtures("without_workers")
 
-EVENTUAL = """duration = "600ms"
-grace = "200ms"
+CONFLICT = """duration = "300ms"
 system.pattern = "eventual"
-system.nodes = 3
-workload.rate = 10
-faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "200ms", duration = "300ms" }]
+faults = [{ kind = "partition", groups = [["n1"], ["rest"]] }]
+workload.script = [
+    { at = "50ms", node = "n1", f = "write", value = [0, 1] },
+    { at = "100ms", node = "n2", f = "write", value = [0, 2] },
+    { at = "150ms", node = "n1", f = "read", value = 0 },
+]
 """
+"""Both sides of a partition write one key, so a read is stale and a write is lost. Every seed keeps this partition."""
 
 OUTAGE = """duration = "600ms"
 grace = "200ms"
@@ -27,6 +33,8 @@ system.pattern = "single"
 workload.rate = 50
 faults = [{ kind = "crash", target = "n1", at = "100ms", duration = { random = ["100ms", "400ms"] } }]
 """
+
+NO_EFFECT = OUTAGE.replace('at = "100ms"', 'when = { event = "came_back", nth = 9 }')
 
 
 def write(text, *thresholds):
@@ -64,10 +72,44 @@ def test_a_sweep_shows_the_worst_seed_of_a_threshold_whether_it_passes_or_fails(
 
 
 def test_a_threshold_that_no_seed_has_measured_gets_no_tick():
-    write(OUTAGE.replace('at = "100ms"', 'when = { event = "came_back", nth = 9 }'), "availability > 1% during faults")
+    write(NO_EFFECT, "availability > 1% during faults")
     result = chaosctl("sweep e.toml --seeds 1")
     assert result.exit_code == 4
     assert "? availability (faults) above 1 %: not measured. Met by 0 of 1 seed, unknown in 1." in result.stdout
+
+
+def junit_results():
+    """Return how each test case of junit.xml has ended, by its suite and its name."""
+    results = {}
+    for suite in ET.parse("junit.xml").getroot():  # noqa: S314 - we have written it.
+        results |= {(suite.get("name"), case.get("name")): case[0].tag for case in suite.iter("testcase")}
+    return results
+
+
+@pytest.mark.thorough
+def test_junit_has_the_verdict_and_the_thresholds_of_each_file_although_they_share_a_name():
+    Path("a.toml").write_text(f'name = "e"\n{OUTAGE}expect.thresholds = ["downtime < 50ms", "downtime < 1s"]')
+    write(OUTAGE, "downtime < 1s")
+    assert chaosctl("sweep a.toml e.toml --seeds 2 --junit junit.xml").exit_code == 1
+    assert junit_results() == {
+        ("a.toml", "verdict"): "failure",
+        ("a.toml", "downtime below 0.05 s"): "failure",
+        ("a.toml", "downtime below 1 s"): "system-out",
+        ("e.toml", "verdict"): "system-out",
+        ("e.toml", "downtime below 1 s"): "system-out",
+    }
+
+
+@pytest.mark.parametrize("problem", ["invalid file", "interrupt", "unknown"])
+def test_a_sweep_without_a_verdict_leaves_no_green_junit_file(problem, monkeypatch):
+    write(OUTAGE)
+    Path("later.toml").write_text("duration = 1" if problem == "invalid file" else NO_EFFECT)
+    assert chaosctl("sweep e.toml --seeds 1 --junit junit.xml").exit_code == 0
+    if problem == "interrupt":
+        monkeypatch.setattr(Pool, "run", Mock(side_effect=KeyboardInterrupt))
+    result = CliRunner().invoke(app, ["sweep", "e.toml", "later.toml", "--seeds", "1", "--junit", "junit.xml"])
+    assert result.exit_code != 0
+    assert [tag for (suite, _name), tag in junit_results().items() if "later.toml" in suite] == ["error"]
 
 
 # explore.
@@ -75,8 +117,8 @@ def test_a_threshold_that_no_seed_has_measured_gets_no_tick():
 
 @pytest.mark.thorough
 def test_explore_fails_a_threshold_that_forbids_damage_and_leaves_a_file_that_repeats_it():
-    write(EVENTUAL, "availability >= 1% during faults", "lost-writes <= 5", "stale-reads == 0")
-    document = json_of("explore e.toml --seeds 20 --limit 1")
+    write(CONFLICT, "availability >= 1% during faults", "lost-writes <= 5", "stale-reads == 0")
+    document = json_of("explore e.toml --seeds 1")
     [failure] = document["groups"]
     assert (document["exit_code"], failure["violates"]) == (1, "stale-reads")
     repeated = json_of(f"run --simulate {failure['file']}")
@@ -106,8 +148,8 @@ def test_explore_applies_or_lists_each_threshold(threshold, is_tried):
 
 @pytest.mark.thorough
 def test_a_loss_that_the_file_accepts_does_not_fail_explore():
-    write(EVENTUAL)
-    [failure] = json_of("explore e.toml --seeds 10 --limit 1")["groups"]
-    assert "durability" in failure["violates"]
-    write(EVENTUAL, "lost-writes <= 1")
-    assert json_of(f"explore e.toml --seeds 1 --limit 1 --first-seed {failure['seeds'][0]}")["exit_code"] == 0
+    write(CONFLICT)
+    [failure] = json_of("explore e.toml --seeds 1")["groups"]
+    assert failure["violates"] == "durability"
+    write(CONFLICT, "lost-writes <= 1")
+    assert json_of("explore e.toml --seeds 1")["exit_code"] == 0

@@ -11,20 +11,24 @@ if its result is unexpected:
   results that are worse than the saved baseline. An unexpected "unknown" or an unfinished run is an error.
 - A check or threshold that fails as the experiment expects passes, with its evidence as output.
 - A check or threshold whose result is unknown is skipped, with its reason, because JUnit has no "unknown".
+
+A sweep gets one suite for all its seeds. Its case `verdict` has the whole report, and a threshold has its worst seed.
 """
 
 from collections.abc import Iterable, Mapping
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.analysis.history.files.origin import distinct_name
+from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.tables import ResultLine
-from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.searches import baseline_text, sweep_text
 from chaosctl.reports.searches.search_result import read_search_result
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.symbols import UNICODE
+from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
@@ -37,8 +41,17 @@ def render(runs: Iterable[StoredRun], errors: Mapping[str, str]) -> str:
 
     Untrusted text is escaped, including the control characters that XML forbids.
     """
+    return _document([_suite_of(run) for run in runs], errors)
+
+
+def render_sweeps(sweeps: Mapping[str, SweepDocument], errors: Mapping[str, str]) -> str:
+    """Like `render`, for sweeps by their files. Those name the suites, because two experiments may share a name."""
+    return _document([_suite_of_sweep(file, document) for file, document in sweeps.items()], errors)
+
+
+def _document(results: Iterable[Element], errors: Mapping[str, str]) -> str:
     suites = Element("testsuites", name="chaosctl")
-    suites.extend([_suite_of(run) for run in runs])
+    suites.extend(results)
     for name, why in errors.items():
         suite = SubElement(suites, "testsuite", name=printable(name))
         case = SubElement(suite, "testcase", classname=printable(name), name="verdict")
@@ -100,3 +113,27 @@ def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines
     else:
         notes = ["failed, as the experiment expects"] if row.result == "fail" else []
         SubElement(case, "system-out").text = "\n".join([*notes, row.text, *lines])
+
+
+def _suite_of_sweep(file: str, document: SweepDocument) -> Element:
+    name = printable(file)
+    suite = Element("testsuite", name=name, time=f"{document['wall_s']:.3f}")
+    case = SubElement(suite, "testcase", classname=name, name="verdict")
+    if document["as_expected"]:
+        result = SubElement(case, "system-out")
+    else:
+        tag = "failure" if document["exit_code"] == ExitCode.REGRESSED else "error"
+        result = SubElement(case, tag, message=" ".join(sweep_text.summary(document)), type="verdict")
+    result.text = sweep_text.render(document, UNICODE)
+
+    for threshold in document["thresholds"]:
+        case = SubElement(suite, "testcase", classname=f"{name}.thresholds", name=sweep_text.threshold_label(threshold))
+        verdict = sweep_text.threshold_verdict(threshold)
+        text = sweep_text.threshold_text(threshold)
+        if verdict == "unknown":
+            SubElement(case, "skipped", message=f"unknown: {text}")
+        elif verdict == "fail" and not document["as_expected"]:
+            SubElement(case, "failure", message=text, type="thresholds")
+        else:
+            SubElement(case, "system-out").text = text
+    return suite
