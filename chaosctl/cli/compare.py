@@ -121,6 +121,7 @@ def compare(
     Each experiment, broken variant or value becomes a column. If you repeat --vary, chaosctl runs every combination. A
     broken variant is expected to fail on at least one seed. With --command, the exit code is 1 if a later program fails
     a check or threshold that the first one passed, or if its downtime or availability is significantly worse.
+    These two metrics need at least 4 seeds to fail, so with fewer the exit code is 4 if nothing else has failed.
 
     With --vary KEY=LOW..HIGH, chaosctl chooses the values, and reports for which of them all thresholds and checks
     hold. The exit code is then 0 if any value passes.
