@@ -97,6 +97,10 @@ def exit_code_of(command, columns):
     return comparison.exit_code
 
 
+def test_a_missed_threshold_is_not_as_expected_although_the_expected_failure_is_undecided():
+    assert judged(Drawn("unknown", other="fail", limit="fail"), "fail").exit_code == 1
+
+
 def shows_bug(drawn, tolerated):
     is_decided = judged(drawn, "fail").exit_code != 4
     return is_decided and drawn.bug == "fail" and drawn.failed - tolerated <= {"bug", "other"}

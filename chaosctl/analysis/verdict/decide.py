@@ -149,15 +149,16 @@ def _compare_with_expectation(
         return exit_code, VerdictReason("A failure was expected.")
     if wrongly_passed := with_result(Verdict.PASS, expect.violates):
         return ExitCode.REGRESSED, VerdictReason(f"{', '.join(wrongly_passed)} should have failed, but did not.")
-    if undecided := with_result(Verdict.UNKNOWN, expect.violates):
+    threshold_verdict = Verdict.worst([threshold.result for threshold in thresholds])
+    undecided = with_result(Verdict.UNKNOWN, expect.violates)
+    if undecided and threshold_verdict is not Verdict.FAIL:  # No file expects to miss a threshold.
         return ExitCode.UNKNOWN, reason_from(f"{undecided[0]} should have failed too", checks[undecided[0]])
 
-    # The checks failed as expected. The thresholds must still be met.
+    # The checks may have failed as expected, but the thresholds must still be met.
     sentences = []
     also_failed = [name for name in failed if name not in expect.violates]
     if expect.violates and also_failed:
         sentences.append(f"Also failed: {', '.join(also_failed)}.")
-    threshold_verdict = Verdict.worst([threshold.result for threshold in thresholds])
     if threshold_verdict is Verdict.FAIL:
         sentences.append("A threshold was not met.")
     elif threshold_verdict is Verdict.UNKNOWN:
