@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.analysis.history.files import folder as layout
+from chaosctl.analysis.history.files.digests import writing
 from chaosctl.analysis.history.files.log_files import GrowingLog, read_rows
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
@@ -139,7 +140,8 @@ class Live(Engine):
         tables = self.game.tables(moves, rows, until_ns=end_ns)
         self.game.file.save(end_ns, tables)
         played = self.game.file.plan_until(end_ns, tables).experiment
-        layout.write_text(folder / layout.EXPERIMENT_FILE, dump(played, portable=True))
+        with writing(folder, layout.EXPERIMENT_FILE):
+            layout.write_text(folder / layout.EXPERIMENT_FILE, dump(played, portable=True))
 
     def _run_time_ns(self) -> int:
         return time.monotonic_ns() - self._begun.zero_ns if self._begun else 0

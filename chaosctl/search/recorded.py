@@ -15,8 +15,9 @@ from pathlib import Path
 
 import msgspec
 
+from chaosctl.analysis.history.files.digests import writing
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, METRICS_FILE, VERDICT_FILE, write_json
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_run, require_whole_logs
+from chaosctl.analysis.history.files.stored_run import StoredRun, read_run, require_intact
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.load import load_file
@@ -32,15 +33,16 @@ from chaosctl.support.user_code import UserCode
 def judge_again(folder: Path, overrides: Sequence[str], *, write: bool) -> StoredRun:
     """Recompute the metrics and verdict of a run, and with `write` save them. Raises BadInput if it cannot be read."""
     run = read_run(folder)
-    require_whole_logs(folder)
+    require_intact(folder)
     experiment = recorded_experiment(run, overrides)
     subject = subject_of(experiment)
     run.recording.info = subject.with_expectations(run.recording.info)
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
     if write:
-        write_json(folder / METRICS_FILE, metrics.as_json())
-        write_json(folder / VERDICT_FILE, verdict)
+        with writing(folder, METRICS_FILE, VERDICT_FILE):
+            write_json(folder / METRICS_FILE, metrics.as_json())
+            write_json(folder / VERDICT_FILE, verdict)
     return msgspec.structs.replace(run, verdict=verdict, metrics=metrics)
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT
 from tests.cli.commands import chaosctl, write
+from tests.logs import renew_digests
 
 PAGE = Path(__file__).parents[2] / "docs/many-runs.md"
 
@@ -45,8 +46,10 @@ def test_a_run_without_metrics_has_empty_values_and_results_cannot_plant_a_formu
     write({"good.toml": PASSING_EXPERIMENT, "bad.toml": FAILING_EXPERIMENT})
     chaosctl("run --simulate -q .")
     Path("results/bad/latest/metrics.json").unlink()
+    renew_digests(Path("results/bad/latest"))
     planted = {"=1+1": {"unit": " @A1\n\x1b", "values": [{"value": -1}]}}
     write({"results/good/latest/metrics.json": json.dumps(planted)})
+    renew_digests(Path("results/good/latest"))
     bad, good = rows_of("report")
     assert (bad["verdict"], bad["value"]) == ("fail", "")
     assert (good["metric"], good["unit"], good["value"]) == ("'=1+1", r"' @A1\n\x1b", "-1.0")

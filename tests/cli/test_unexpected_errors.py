@@ -22,7 +22,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from tests.conftest import SHORT_PAXOS
-from tests.logs import read_log, write_log
+from tests.logs import read_log, renew_digests, write_log
 
 BUGGY_TAKEOVER = """from chaosctl.patterns.composite.split_brain import Account
 
@@ -182,6 +182,7 @@ def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_p
     lines = read_log(file).decode().splitlines()
     lines.append(json.dumps({"time": 1, "node": "n1", "role": RUNNER, "event": event, "fields": fields}))
     write_log(file, "\n".join([*lines, ""]).encode())
+    renew_digests(file.parent)
     for command in ("check", "report"):
         code, _, stderr = chaosctl(command, file.parent)
         assert code == ExitCode.BAD_INPUT, command

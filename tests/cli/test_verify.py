@@ -19,6 +19,7 @@ from chaosctl.support.errors import BadInput, ExitCode
 from tests.cli.commands import run_chaosctl, stdout_of
 from tests.cli.json_schema import schema_errors
 from tests.conftest import HANG_TIMEOUT_S
+from tests.logs import renew_digests
 
 EXAMPLES = shlex.quote(str(Path(__file__).parents[2] / "examples"))
 
@@ -88,6 +89,7 @@ def test_counterexample_is_a_run_without_metrics():
             stdout_of(f"shrink {name}")
 
     (run / "steps.json").write_text("[1]")
+    renew_digests(run)
     assert "invalid run file" in stdout_of("report")
 
 

@@ -16,6 +16,7 @@ from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.running import run_one
 from tests.conftest import plan_of, text_of
+from tests.logs import renew_digests
 
 CUT_OFF = """
 const frames = [document.documentElement, ...document.querySelectorAll("main :is(div, section, table)")];
@@ -57,6 +58,7 @@ def store(tmp_path):
         folder.write_json(path / "metrics.json", measure_all(recording).as_json())
         if verdict is not None:
             folder.write_json(path / "verdict.json", _with_declared_anomalies(verdict))
+        renew_digests(path)
         return read_run(path)
 
     return store_run

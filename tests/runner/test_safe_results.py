@@ -13,6 +13,7 @@ import pytest
 
 from chaosctl.experiment.literal_secrets import hide_secrets
 from chaosctl.support import masking
+from tests.logs import renew_digests
 from tests.runner.credentials import CREDENTIAL, run_command
 
 COMMANDS_THAT_READ_RESULTS = ("check", "report", "replay", "shrink")
@@ -119,6 +120,7 @@ def test_no_command_runs_code_that_a_run_folder_names(run_folder, tmp_path, syst
     (run_folder / "mine.py").write_text(f"open({str(mark)!r}, 'w')")
     system = system.replace("MARK", str(mark))
     (run_folder / "experiment.toml").write_text(f'name = "a"\nduration = "1s"\nfaults = []\n{system}')
+    renew_digests(run_folder)
 
     for command in COMMANDS_THAT_READ_RESULTS:
         run_command(command, str(run_folder))

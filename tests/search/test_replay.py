@@ -11,7 +11,7 @@ from chaosctl.search.replay import replay
 from chaosctl.search.seed_job import SeedJob, record_seed
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of, text_of
-from tests.logs import read_log, write_log
+from tests.logs import read_log, renew_digests, write_log
 
 
 @pytest.fixture
@@ -102,3 +102,4 @@ def change_line(path, number, key, value):
 def change_run_json(folder, **changes):
     path = folder / RUN_FILE
     path.write_text(json.dumps(json.loads(path.read_text()) | changes))
+    renew_digests(folder)

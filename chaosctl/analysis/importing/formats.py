@@ -24,7 +24,7 @@ import msgspec
 
 from chaosctl.analysis.history.files.folder import FAULTS_FILE, HISTORY_FILE, invalid_file_error
 from chaosctl.analysis.history.files.log_files import read_rows
-from chaosctl.analysis.history.files.stored_run import require_whole_logs
+from chaosctl.analysis.history.files.stored_run import require_intact
 from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, read_all, read_entries
@@ -72,7 +72,7 @@ class ImportedHistory:
 def import_history(path: Path) -> ImportedHistory:
     """Read a history file. Raises BadInput, which lists the invalid lines."""
     if path.name == HISTORY_FILE:
-        require_whole_logs(path.parent)
+        require_intact(path.parent)
     file = _HistoryFile(path)
     if not file.first_line:
         raise BadInput(f"{path}: contains no operation.")

@@ -234,7 +234,8 @@ def _search_result_entry(folder: Path, get_page: GetPage) -> IndexEntry:
     source = search_result_file(folder)
     result = read_search_result(folder)
     assert source is not None, "`_sources` has seen it"
-    assert result is not None, "`_sources` has seen its file"
+    if result is None:  # The search was killed while it wrote that file.
+        return _run_entry(folder, get_page, earlier=())
     file = get_page(folder / HTML_REPORT_FILE, [source], lambda: page.render(read_run(folder)))
     headline = result.headline()
     tone = page.tone_of(headline.verdict, result.exit_code)

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, cast
 
+from chaosctl.analysis.history.files.digests import read_digests
+from chaosctl.analysis.history.files.stored_run import require_intact
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.extensions import RESULT_KINDS
 from chaosctl.support.registry import load
@@ -47,4 +49,7 @@ def search_result_file(folder: Path) -> Path | None:
 def read_search_result(folder: Path) -> SearchResult | None:
     """Return the result in a run folder, or None for an ordinary run. Raises BadInput if it is damaged."""
     file = search_result_file(folder)
-    return None if file is None else cast("SearchResult | None", load(RESULT_KINDS[file.name]).read(folder))
+    if file is None or file.name not in read_digests(folder):
+        return None
+    require_intact(folder)
+    return cast("SearchResult | None", load(RESULT_KINDS[file.name]).read(folder))

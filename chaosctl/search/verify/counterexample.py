@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from chaosctl.analysis.history.files.digests import writing
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import STEPS_FILE, write_json
 from chaosctl.analysis.history.files.measurements import RunMetrics
@@ -168,7 +169,8 @@ def write_run(scope: BoundedSystem, seed: int, steps: Sequence[Step], results: P
         run = LiveRun(scope, seed, recorder)
         recording = run.play(steps)
         recorder.close()
-        write_json(folder.path / STEPS_FILE, run.steps)
+        with writing(folder.path, STEPS_FILE):
+            write_json(folder.path / STEPS_FILE, run.steps)
         status = RunStatus(recording.info.load_end_ns, recording.info.end_ns, complete=True)
         folder.write_status(status, recorder.row_counts())
         verdict = decide.judge(recording, plan.experiment.expect, plan.subject.check_names, RunMetrics())

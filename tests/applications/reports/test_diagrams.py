@@ -15,6 +15,7 @@ from chaosctl.applications.records.trials import StackFrame
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.applications.oracle.recordings import RACE, RESET, table_of, trial_with
+from tests.logs import renew_digests
 from tests.reports.samples import HOSTILE_TEXT
 from tests.reports.shop_runs import paid_twice, shop
 
@@ -82,6 +83,7 @@ def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(st
         not_compared={HOSTILE_TEXT: [HOSTILE_TEXT]},
     )
     write_json(run.folder / EXPLORATION_FILE, exploration)
+    renew_digests(run.folder)
 
     html = page.render(run)
 

@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.experiment.library import experiments_folder
 from tests.conftest import SHORT_PAXOS
+from tests.logs import renew_digests
 
 RESULTS = Path("results")
 TOO_SLOW = '[[expect.thresholds]]\nmetric = "latency-p99"\nmax = 0.000001\n'
@@ -88,6 +89,7 @@ def test_lower_bounds_and_missing_values_do_not_look_exact():
     file = RESULTS / "a/latest/metrics.json"
     measured = {"unit": "s", "values": [{"value": 2, "extra": {"at_least": True}}]}
     file.write_text(json.dumps({"downtime": measured}))
+    renew_digests(file.parent)
     chaosctl("report", "--html")
 
     (entry,) = index()

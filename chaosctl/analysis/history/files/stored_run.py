@@ -1,8 +1,9 @@
 """Reads a run folder back into a `StoredRun`, for reports and the commands `check` and `replay`.
 
 `folder.py` describes the files. The folder may belong to a run that was killed, so a missing verdict or a truncated
-log is no error: the recording is marked as incomplete. Any other damage raises BadInput. A log that was cut after
-its run can still be shown, but not judged: see `require_whole_logs`.
+log is no error: the recording is marked as incomplete. A log that has changed after its run can still be shown, but the
+run is then no pass and must not be judged: see `require_intact`. Any other damage raises BadInput, also if only the
+digests reveal it (`digests.py`).
 """
 
 from collections.abc import Collection, Iterable
@@ -14,9 +15,11 @@ import tomli
 
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
+from chaosctl.analysis.history.files.digests import changed_files, read_digests, unlist
 from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.analysis.history.files.folder import (
     BASELINE_FILE,
+    DIGESTS_FILE,
     EVENTS_FILE,
     EXPERIMENT_FILE,
     FAULTS_FILE,
@@ -43,8 +46,13 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
-from chaosctl.support.errors import BadInput
-from chaosctl.support.text import plural
+from chaosctl.support.errors import BadInput, Diagnostic
+from chaosctl.support.text import plural, shell_argument
+
+FINDINGS_FILES = (METRICS_FILE, VERDICT_FILE)
+"""The files that follow from the others, so that `check --write` can replace them."""
+
+COPY_AGAIN = "Copy the whole run again, or rerun it."
 
 T = TypeVar("T")
 
@@ -79,7 +87,10 @@ class StoredExperiment(msgspec.Struct):
 
 
 class StoredRun(msgspec.Struct, frozen=True):
-    """The content of a run folder. `verdict` and `metrics` are None if the run did not finish."""
+    """The content of a run folder. `verdict` and `metrics` are None if the run did not finish.
+
+    A run whose logs have changed keeps its verdict only if that is bad news, so it never looks like a pass.
+    """
 
     folder: Path
     metadata: dict[str, Any]
@@ -114,15 +125,19 @@ def read_run(folder: Path) -> StoredRun:
 
     metadata = _read_run_json(folder)
     info = _parse_info(folder / RUN_FILE, metadata["declared"])
+    damaged_logs = _damaged_logs(folder)
     recording = read_recording(folder, info)
     _validate_runner_events(folder / EVENTS_FILE, recording.events)
-    recording.notes = _damaged_logs(folder, metadata)
-    if not metadata.get("complete"):
+    recording.notes = list(damaged_logs)
+    # Without the digests of the logs, nothing shows that they are whole.
+    if not (metadata.get("complete") and read_digests(folder).keys() >= set(LOG_FILES)):
         recording.notes.append("The run did not finish. The report shows what was recorded.")
     recording.complete = not recording.notes
     recording.is_interrupted = bool(metadata.get("interrupted")) and not metadata.get("complete")
 
-    verdict, metrics = read_results(folder)
+    verdict, metrics = _read_findings(folder)
+    if damaged_logs and verdict and (verdict.as_expected or verdict.verdict == "pass"):
+        verdict = None
     return StoredRun(
         folder=folder,
         metadata=metadata,
@@ -130,12 +145,12 @@ def read_run(folder: Path) -> StoredRun:
         verdict=verdict,
         metrics=metrics,
         experiment=_read_experiment(folder / EXPERIMENT_FILE),
-        baseline=_read_optional(folder / BASELINE_FILE, BaselineComparison),
+        baseline=_read_listed(folder, BASELINE_FILE, BaselineComparison),
     )
 
 
-def require_whole_logs(folder: Path) -> None:
-    """Raise BadInput if a log was cut or damaged after its run had ended. Do nothing if the folder is not a run.
+def require_intact(folder: Path) -> None:
+    """Raise BadInput if a file has changed since the run wrote it. Do nothing if the folder is not a run.
 
     Such a run must not be judged. Not even a failure would be certain, because a lost row may be the write or the fault
     that explains what looks wrong.
@@ -143,17 +158,19 @@ def require_whole_logs(folder: Path) -> None:
     metadata = read_json(folder / RUN_FILE)
     if not isinstance(metadata, dict) or "declared" not in metadata:
         return
-    if damage := _damaged_logs(folder, metadata):
-        raise BadInput(f"{folder}: {' '.join(damage)} Copy the whole run again, or rerun it.")
+    if damage := _damaged_logs(folder):
+        raise BadInput(f"{folder}: {' '.join(damage)} {COPY_AGAIN}")
 
 
 def read_results(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | None]:
-    """Read only the verdict and the metrics of a run. Both are None if it did not finish."""
-    metrics = _read_optional(safe_join(folder, METRICS_FILE), dict[str, MeasuredMetric])
-    verdict = _read_optional(safe_join(folder, VERDICT_FILE), VerdictDocument)
-    # A run that is part of a search has its checks in instance.json, because only the whole search has a verdict.json.
-    verdict = verdict or _read_optional(safe_join(folder, INSTANCE_FILE), VerdictDocument)
-    return verdict, None if metrics is None else RunMetrics(metrics)
+    """Read only the verdict and the metrics of a run. Both are None if it did not finish. Raises BadInput."""
+    require_intact(folder)
+    return _read_findings(folder)
+
+
+def discard_damaged_findings(folder: Path) -> None:
+    """Let a run count as one without a verdict or metrics if their files have changed, so that it can get new ones."""
+    unlist(folder, *(name for name in changed_files(folder) if name in FINDINGS_FILES))
 
 
 def read_steps(folder: Path, nodes: Collection[str]) -> list[Step]:
@@ -172,7 +189,7 @@ def is_unexpected(folder: Path) -> bool:
     """Return whether a run has no readable verdict, an unexpected one, or a baseline that it did not meet."""
     try:
         verdict, _metrics = read_results(folder)
-        baseline = _read_optional(safe_join(folder, BASELINE_FILE), BaselineComparison)
+        baseline = _read_listed(folder, BASELINE_FILE, BaselineComparison)
     except BadInput:
         return True
     return verdict is None or not verdict.as_expected or (baseline is not None and baseline.verdict != "pass")
@@ -227,22 +244,42 @@ def _validate_runner_events(file: Path, events: Iterable[EventRow]) -> None:
                 raise invalid_file_error(file, f"invalid {error}", line=line) from error
 
 
-def _damaged_logs(folder: Path, metadata: dict[str, Any]) -> list[str]:
-    """Return a sentence for each log that is unreadable, or whose number of rows differs from the count in run.json.
+def _damaged_logs(folder: Path) -> list[str]:
+    """Return a sentence for each log that has changed. Raises BadInput if any other file has."""
+    if not safe_join(folder, DIGESTS_FILE).exists():  # It is written before run.json.
+        return [f"{DIGESTS_FILE} is missing, so the other files may be incomplete too."]
+    changed = changed_files(folder)
+    if errors := [_changed_file_error(folder, name) for name in changed if name not in LOG_FILES]:
+        raise BadInput(errors)
+    return [_describe_log_damage(folder, name) for name in changed]
 
-    A run that was killed has written no counts, and its logs may rightly be cut off, so nothing is reported for it.
-    """
-    written = validate_json(folder / RUN_FILE, metadata.get("rows", {}), dict[str, int])
-    if not written and not metadata.get("complete"):
-        return []
-    sentences = []
-    for name in LOG_FILES:
-        count = count_rows(safe_join(folder, name))
-        if count is None:
-            sentences.append(f"{name} is truncated or corrupt.")
-        elif name in written and count != written[name]:
-            sentences.append(f"{name} has {count:,} {plural(count, 'row')}, but the run wrote {written[name]:,}.")
-    return sentences
+
+def _changed_file_error(folder: Path, name: str) -> Diagnostic:
+    problem = "is not the file that the run wrote" if (folder / name).exists() else "is missing"
+    advice = COPY_AGAIN
+    if name in FINDINGS_FILES:
+        advice = f"To write it again from the recording, run: chaosctl check --write {shell_argument(folder)}"
+    elif name == EXPERIMENT_FILE:
+        advice += " To judge a run by other limits, use `chaosctl check --set`."
+    return Diagnostic(str(folder / name), 1, 1, "", f"{problem}. {advice}")
+
+
+def _describe_log_damage(folder: Path, name: str) -> str:
+    count = count_rows(folder / name)
+    if count is None:
+        return f"{name} is truncated or corrupt."
+    rows = validate_json(folder / RUN_FILE, _read_run_json(folder).get("rows", {}), dict[str, int])
+    if count != (written := rows.get(name, count)):
+        return f"{name} has {count:,} {plural(count, 'row')}, but the run wrote {written:,}."
+    return f"{name} is not the file that the run wrote."
+
+
+def _read_findings(folder: Path) -> tuple[VerdictDocument | None, RunMetrics | None]:
+    metrics = _read_listed(folder, METRICS_FILE, dict[str, MeasuredMetric])
+    verdict = _read_listed(folder, VERDICT_FILE, VerdictDocument)
+    # A run that is part of a search has its checks in instance.json, because only the whole search has a verdict.json.
+    verdict = verdict or _read_listed(folder, INSTANCE_FILE, VerdictDocument)
+    return verdict, None if metrics is None else RunMetrics(metrics)
 
 
 def _read_experiment(path: Path) -> StoredExperiment:
@@ -257,6 +294,9 @@ def _read_experiment(path: Path) -> StoredExperiment:
         raise BadInput(f"{path}: invalid run file: {error}") from error
 
 
-def _read_optional(path: Path, schema: type[T]) -> T | None:
-    content = read_json(path)
-    return None if content is None else validate_json(path, content, schema)
+def _read_listed(folder: Path, name: str, schema: type[T]) -> T | None:
+    """Return the content of a result, or None if the run has not written it, whatever lies there."""
+    if name not in read_digests(folder):
+        return None
+    file = safe_join(folder, name)
+    return validate_json(file, read_json(file), schema)

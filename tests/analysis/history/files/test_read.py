@@ -9,14 +9,15 @@ import msgspec
 import pytest
 
 from chaosctl.analysis.history.files import folder
+from chaosctl.analysis.history.files.digests import unlist
 from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.analysis.history.files.run_lookup import find_runs
-from chaosctl.analysis.history.files.stored_run import read_run, require_whole_logs
+from chaosctl.analysis.history.files.stored_run import read_run, require_intact
 from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.support.errors import BadInput
 from tests.analysis.checks.recording_builder import make_run_info
-from tests.logs import read_log, write_log
+from tests.logs import read_log, renew_digests, write_log
 
 RUN_INFO = make_run_info(nodes=2, placement={"voter": ("n1",)}, members=("n1",), is_scripted=True)
 
@@ -32,6 +33,7 @@ def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", *
     recorder.close()
     content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(flatten_info(RUN_INFO))} | overrides
     folder.write_json(path / "run.json", {"rows": recorder.row_counts()} | content)
+    renew_digests(path)
     return path
 
 
@@ -66,6 +68,7 @@ def test_verdict_and_metrics_are_read_if_present(run):
     folder.write_json(run / "verdict.json", {"verdict": "fail", "checks": {"agreement": check}, "new-key": 1})
     values = [{"value": None, "samples": 0}, {"value": 1, "samples": 2, "phase": "faults"}]
     folder.write_json(run / "metrics.json", {"availability": {"unit": "share", "better": "higher", "values": values}})
+    renew_digests(run)
     stored = read_run(run)
     assert stored.verdict.checks["agreement"].evidence[0].operations == (1,)
     assert [value.value for value in stored.metrics["availability"].values] == [None, 1]
@@ -97,8 +100,9 @@ def test_a_file_truncated_anywhere_keeps_its_complete_rows(run):
 
 def test_a_killed_run_may_end_inside_a_row(tmp_path):
     run = write_run(tmp_path, complete=False, rows={})
+    unlist(run, *folder.LOG_FILES)
     (run / "history.jsonl").write_text("{")
-    require_whole_logs(run)
+    require_intact(run)
 
 
 def test_an_interrupted_run_is_marked(tmp_path):
@@ -157,6 +161,7 @@ def test_a_newer_format_is_rejected(tmp_path):
 @pytest.mark.parametrize("content", ["[1]", '{"x": 1}', "{", '{"verdict": {}}'])
 def test_malformed_verdict_or_metrics_are_bad_input(run, file, content):
     (run / file).write_text(content)
+    renew_digests(run)
     assert read_error(run).file == str(run / file)
 
 
