@@ -138,7 +138,7 @@ def test_offers_follow_what_the_file_lets_a_seed_choose():
     text = 'system.pattern = "tcc"\nswarm = { "system.pattern" = ["tcc", "single"], "network.latency" = ["300ms"] }'
     experiments = draws(text, seeds=10)
     assert {each.system.pattern for each in experiments} == {"tcc", "single"}
-    assert all(each.workload.timeout > 10 for each in experiments)
+    assert all(each.workload.timeout > 10 * 0.6 for each in experiments)  # Ten round trips.
 
 
 @pytest.mark.thorough

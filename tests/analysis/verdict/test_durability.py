@@ -138,10 +138,15 @@ def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts
 
 def test_the_screen_says_if_its_threshold_would_leave_another_failure():
     system = 'pattern = "primary-backup", options = { failover = "automatic" }'
-    text = screen(system, ISOLATION, "options.keys = 20")
-    advised = re.search(r'"lost-writes <= (\d+)"\]. The run would still fail linearizable', text)[1]
-    result = simulate(system, ISOLATION, "options.keys = 20", limit(advised))
-    assert [name for name, check in result.checks.items() if check.result == "fail"] == ["linearizable"]
+    warnings = set()
+    for keys in (f"options.keys = {count}" for count in (3, 10, 30)):
+        text = screen(system, ISOLATION, keys)
+        advised = re.search(r'"lost-writes <= (\d+)"', text)[1]
+        is_warned = "The run would still fail linearizable" in text
+        checks = simulate(system, ISOLATION, keys, limit(advised)).checks
+        assert [name for name in checks if checks[name].result == "fail"] == (["linearizable"] if is_warned else [])
+        warnings.add(is_warned)
+    assert warnings == {True, False}
 
 
 def test_an_erased_disk_is_no_trade_off():
