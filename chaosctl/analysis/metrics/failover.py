@@ -30,6 +30,7 @@ from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
+from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
@@ -66,7 +67,7 @@ class FailoverTime:
 
     - With several failovers, the longest counts. `extra.each` lists them all.
     - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
-    - A fault that the leader survived on its own does not count.
+    - A fault that the leader survived on its own does not count. Nor does the command that made it leader.
     - If there was no failover, the value is a lower bound.
     - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
@@ -199,16 +200,19 @@ def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Fault
     faults_with_terms = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.faults]
     for term in observed.terms:
         during_term = [fault for fault, current_term in faults_with_terms if current_term is term]
-        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term.node, observed.recording)]
+        hitting_faults = [fault for fault in during_term if _hits_leader(fault.row, term, observed.recording)]
         if hitting_faults:
             yield term, hitting_faults
 
 
-def _hits_leader(row: FaultRow, leader: str, recording: Recording) -> bool:
-    """Return whether a fault targets the leader, or leaves it without a majority."""
+def _hits_leader(row: FaultRow, term: LeaderTerm, recording: Recording) -> bool:
+    """Return whether a fault targets the leader of a term, or leaves it without a majority."""
+    # In a simulation, a command such as "promote" starts the term in the same instant, so its target did not lead yet.
+    if isinstance(row.fault, Operator) and row.time == term.start_ns:
+        return False
     if not row.cuts and not row.groups:
-        return leader in row.targets
-    reachable = set(recording.info.nodes) - _separated_from(leader, row)
+        return term.node in row.targets
+    reachable = set(recording.info.nodes) - _separated_from(term.node, row)
     return not quorum_at(recording, row.time).is_met_by(reachable)
 
 

@@ -200,3 +200,17 @@ def test_polling_does_not_shorten_a_failover_that_never_happened():
     run = RunBuilder().event(0, "n1", "became_leader", term=1, within_ns=200 * MS)
     measured = with_crash(run).metric("failover-time")
     assert (claim_of(measured), measured.bounds[0]) == (AtLeast(9), 9)
+
+
+def test_the_command_that_promotes_a_standby_is_no_fault_on_it(simulate):
+    """When the old primary returns at 2 s, the new one starts another term. That is no failover after the command."""
+    run = simulate("""
+        duration = "2s"
+        system.pattern = "primary-backup"
+        workload.rate = 5
+        faults = [
+          { kind = "crash", target = "primary", at = "1s" },
+          { kind = "operator", command = "promote", target = "standby", at = "1.2s" },
+        ]
+    """)
+    assert run.metric("failover-time") == pytest.approx(0.2, abs=0.01)
