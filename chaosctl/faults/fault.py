@@ -64,6 +64,13 @@ class Fault(FaultTable):
         """Return the typical delay of a message or an fsync. It is infinite unless the fault only slows them down."""
         return inf
 
+    def has_hit_single_messages(self, hit: Hit, touched: int) -> bool:
+        """Return whether an occurrence has hit a few messages that it declares, in place of lasting for some time.
+
+        `touched` is how many it has affected. No request can wait for the end of such a fault: it can only try again.
+        """
+        return False
+
     def awaited_messages(self) -> set[str]:
         """Return the types of the messages that start or end the fault."""
         return {when.message for when in (self.when, self.ends_at()) if when and when.message is not None}

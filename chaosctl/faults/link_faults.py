@@ -60,6 +60,13 @@ MAX_BURST_NS = 10 * NS_PER_S
 A program whose connection pool is empty sends no more messages, so the burst might otherwise never end.
 """
 
+MAX_SINGLE_MESSAGES = 10
+"""The highest count with which a fault hits single messages: more attempts than common retry policies make.
+
+With a higher count, it blocks its link for as long as the traffic takes to use the count up, like a fault with a
+duration. Only the size of the count separates the two, so the limit is fixed, and a file shows on which side it is.
+"""
+
 
 class LinkFault(Fault):
     """A network fault on messages to and from `target`, or sent by `from` to `to`. `match` selects single messages.
@@ -153,6 +160,18 @@ class LinkFault(Fault):
 
     def ends_at(self) -> When | None:
         return self.until if isinstance(self.until, When) else None
+
+    def has_hit_single_messages(self, hit: Hit, touched: int) -> bool:
+        count = self.declared_count(hit)
+        if count is None or count > MAX_SINGLE_MESSAGES or self.holds_messages():
+            return False
+        # With some of its count left, it has stopped every message that it selects until its time was up.
+        has_blocked_until_end = touched < count and self.share() == 1
+        return not has_blocked_until_end
+
+    def declared_count(self, hit: Hit) -> int | None:
+        """Return how many messages an occurrence may affect on one link, or None if only its end limits that."""
+        return 1 if hit.label else self.message_limit()
 
     def selects_only_its_trigger(self) -> bool:
         """Return whether the fault affects only the message that fires its trigger.
@@ -480,6 +499,9 @@ class Reset(LinkFault):
 
     def extra_requests(self) -> int:
         return self.burst or 0
+
+    def declared_count(self, hit: Hit) -> int | None:
+        return self.burst or super().declared_count(hit)
 
     def choose_target(self, occurrence: Occurrence, control: Control) -> str | None:
         why_no_target = super().choose_target(occurrence, control)

@@ -45,6 +45,8 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     end_ns: int
     is_cut_short: bool = False
     """Whether the fault had an effect, and was still active when the repair at the end of `duration` ended it."""
+    touched: int = 0
+    """How many messages or nodes it has affected; 0 if its end was not recorded."""
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -209,11 +211,13 @@ def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
     """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
     healed_ns = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
     cut_short = {row.occurrence for row in recording.faults if row.is_cut_short and row.touched}
+    touched = {row.occurrence: row.touched for row in recording.faults if row.phase == "healed"}
     periods = []
     for row in recording.faults:
         if row.phase == "applied":
-            until_ns = healed_ns.get(row.occurrence, end_ns)
-            periods.append(FaultPeriod(row, row.time, max(row.time, until_ns), row.occurrence in cut_short))
+            until_ns = max(row.time, healed_ns.get(row.occurrence, end_ns))
+            is_cut_short = row.occurrence in cut_short
+            periods.append(FaultPeriod(row, row.time, until_ns, is_cut_short, touched.get(row.occurrence, 0)))
     return periods
 
 

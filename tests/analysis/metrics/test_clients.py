@@ -254,3 +254,29 @@ def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure
     call_every_100_ms(run, fails=lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
     row = run.metric("recovery-time")
     assert (row.bounds[0], row.is_lower_bound) == (about((last_failure_ms - 2000) / 1000), is_lower_bound)
+
+
+# Requests that succeed in time, but after their fault.
+
+
+@pytest.mark.parametrize(
+    ("fault", "availability"),
+    [
+        pytest.param('kind = "loss", match = { message = "prepare", count = 2 }', 1, id="two messages"),
+        pytest.param('kind = "loss", match = { message = "prepare", count = 2 }, duration = "1s"', 1, id="in a window"),
+        pytest.param('kind = "loss", message = "prepare", duration = "300ms"', 0, id="a duration"),
+        pytest.param('kind = "loss", match = { message = "prepare", count = 14 }', 0, id="a count that blocks"),
+        pytest.param('kind = "loss", match = { message = "prepare", count = 10 }, duration = "80ms"', 0, id="time up"),
+        pytest.param('kind = "delay", match = { message = "prepare", count = 2 }, duration = "80ms"', 0, id="held"),
+    ],
+)
+def test_a_retry_saves_a_request_from_single_messages_but_not_from_a_blocked_link(simulate, fault, availability):
+    run = simulate(f"""
+        duration = "3s"
+        seed = 1
+        system.pattern = "paxos"
+        workload = {{ rate = 5, timeout = "3s" }}
+        faults = [{{ at = "1s", {fault} }}]
+    """)
+    assert run.metric("availability") == 1
+    assert run.metric("availability", phase="faults") == availability
