@@ -62,6 +62,8 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
         ("availability", "0 % during faults, timeout 2 s"),
         ("availability", "100 % overall"),
     ]
+    notes = [row.note for row in summary.rows if row.name == "availability"]
+    assert notes == ["100 % more succeeded in time, after the fault", "threshold: at least 99 %"]
 
 
 @pytest.mark.thorough

@@ -96,7 +96,16 @@ def _finder_for(threshold: ThresholdResult) -> _Finder | None:
 def _unserved(_threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed:
     samples = demand_of(recording).by_slice.get(selection, [])
     calls = _distinct([sample.call for sample in samples if not sample.is_available(selection)])
-    return _Missed(calls, f"{_share(calls, selection, recording)} did not succeed in time")
+    return _Missed(calls, f"{_share(calls, selection, recording)} {_why_unavailable(calls)}")
+
+
+def _why_unavailable(calls: Sequence[Call]) -> str:
+    in_time_count = sum(call.is_in_time for call in calls)
+    if not in_time_count:
+        return "did not succeed in time"
+    if in_time_count == len(calls):
+        return "had to wait for the end of a fault"
+    return "failed, or had to wait for the end of a fault"
 
 
 def _slow(threshold: ThresholdResult, selection: Slice, recording: Recording) -> _Missed | None:

@@ -81,8 +81,10 @@ def failed_requests_tables(run: StoredRun) -> list[FailedRequestsTable]:
         count = sum(reason.operations for reason in reasons)
         share = _share_text(sum(reason.share for reason in reasons))
         amount = f"{count}, or {share} of {whole}"
+        has_waits = any(reason.kind == "after-fault" for reason in reasons)
+        what = "Unavailable" if has_waits else "Errors and timeouts"
         title = (
-            f"Errors and timeouts during faults: {amount} in that phase"
+            f"{what} during faults: {amount} in that phase"
             if phase == FAULTS
             else f"Errors and timeouts: {amount} before the recovery period"
         )

@@ -215,3 +215,14 @@ def test_reports_draw_an_operation_that_missed_it_and_not_the_election():
     CliRunner().invoke(app, ["report", "--html"])
     header = Path("results/crash/latest/report.html").read_text(encoding="utf-8").partition('class="story"')[0]
     assert "which was down" in header
+
+
+@pytest.mark.parametrize(
+    ("timeouts", "claim"),
+    [(0, "1 of 1 operation had to wait"), (1, "2 of 2 operations failed, or had to wait")],
+)
+def test_an_operation_that_outlasts_its_fault_is_not_said_to_have_missed_its_timeout(timeouts, claim):
+    run = RunBuilder().fault(1000, 1500, "pause", targets=["n1"]).call(0, 20).call(1100, 420)
+    for _ in range(timeouts):
+        run.call(1200, *TIMEOUT)
+    assert sentences(run, "availability", min=1, phase="faults")[0] == f"{claim} for the end of a fault."
