@@ -260,16 +260,24 @@ def _tone(metric: ComparedMetric, value: ColumnValue) -> Tone:
 
 def _rating(metric: ComparedMetric, number: int, document: CompareDocument) -> str:
     """Return "worse than #1, #3" for the variants that beat this one beyond chance, or "" if there are none."""
-    winners = []
+    winners = _rated_better(metric, number)
     for difference in document["differences"]:
         if document["metrics"][difference["metric"]] is not metric:
             continue
         if metric["better"] == "higher" and difference["lower"] == number:
-            winners.append(difference["higher"])
+            winners.add(difference["higher"])
         if metric["better"] == "lower" and difference["higher"] == number:
-            winners.append(difference["lower"])
+            winners.add(difference["lower"])
     if not winners:
         return ""
     if len(winners) == len(document["columns"]) - 1:
         return "worse" if len(winners) == 1 else "worst"
     return "worse than " + abbreviate([f"#{winner + 1}" for winner in sorted(winners)])
+
+
+def _rated_better(metric: ComparedMetric, number: int) -> set[int]:
+    """Return the variants that beat this one according to the terminal, which rates each against the first."""
+    ratings = [value.get("rating") if value else None for value in metric["values"]]
+    if number == 0:
+        return {other for other, rating in enumerate(ratings) if rating == "better"}
+    return {0} if ratings[number] == "worse" else set()

@@ -1,4 +1,4 @@
-"""Find the differences between the variants of a comparison that chance does not explain.
+"""Find the differences between the variants of a comparison that are neither negligible nor chance.
 
 Two variants are compared if they differ in one thing, which is then the cause: tcc with saga at equal contention, and
 tcc at two levels of contention. That makes hundreds of tests, of which some would succeed by chance. So all tests share
@@ -19,12 +19,10 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.search.compare import Column, ColumnResult
 from chaosctl.search.seed_job import median_upper_bound
 from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_needed
+from chaosctl.search.tolerance import tolerated_difference
 
 METRICS_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 """Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
-
-RELATIVE_MARGIN, SHARE_MARGIN = 0.01, 0.001
-"""A difference must exceed this. A shift by a microsecond in every seed is no chance, but is no answer either."""
 
 SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
 """`--metric` shows the slices by side of a partition and by outcome, and those by region."""
@@ -62,7 +60,7 @@ class Values(NamedTuple):
 
 
 def find_differences(
-    columns: Sequence[Column], metrics: Sequence[ComparedMetric], named: Collection[str]
+    columns: Sequence[Column], metrics: Sequence[ComparedMetric], named: Collection[str], tolerance: float
 ) -> tuple[list[Difference], int]:
     """Return the significant differences, and the fewest seeds with which there can be any."""
     pairs = [(a, b) for a, b in combinations(range(len(columns)), 2) if _differ_in_one_thing(columns[a], columns[b])]
@@ -76,11 +74,21 @@ def find_differences(
             one, other = values[a], values[b]
             if one.measured and other.measured and (one.measured, one.at_most) != (other.measured, other.at_most):
                 higher, lower = (a, b) if medians[a] > medians[b] else (b, a)
-                margin = SHARE_MARGIN if metric["unit"] == "share" else RELATIVE_MARGIN * abs(medians[higher])
-                p_value = _p_value(values[higher], values[lower], margin)
+                p_value = 1.0
+                if is_clearly_higher(values[higher], values[lower], tolerance, metric["unit"], metric["better"]):
+                    p_value = difference_p_value(values[higher].measured, values[lower].at_most)
                 tests.append((Difference(metric=index, higher=higher, lower=lower), p_value))
     alpha = ALPHA / max(1, len(tests))
     return [difference for difference, p_value in tests if p_value <= alpha], seeds_needed(alpha)
+
+
+def is_clearly_higher(higher: Values, lower: Values, tolerance: float, unit: str, better: str) -> bool:
+    """Return whether one median exceeds the other by more than the tolerance, and whatever the other's bounds hide."""
+    high, low = median(higher.measured.values()), median(lower.measured.values())
+    if high <= lower.highest_median:
+        return False
+    best = high if better == "higher" else low
+    return high - low > tolerated_difference(best, tolerance, unit, better)
 
 
 def _differ_in_one_thing(one: Column, other: Column) -> bool:
@@ -102,11 +110,3 @@ def _undisturbed_values(metric: ComparedMetric, column: Column) -> Values:
     if depends_on_time(metric["metric"]):
         results = {seed: result for seed, result in results.items() if not result.is_disturbed}
     return Values.of(str(MetricKey(metric["metric"], metric["phase"], tuple(metric["slice"]))), results)
-
-
-def _p_value(higher: Values, lower: Values, margin: float) -> float:
-    """A variant is lower only if it would be so whatever its bounds hide."""
-    at_most = {seed: value + margin for seed, value in lower.at_most.items()}
-    if lower.highest_median + margin >= median(higher.measured.values()):
-        return 1.0
-    return difference_p_value(higher.measured, at_most)
