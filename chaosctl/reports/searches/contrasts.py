@@ -81,6 +81,10 @@ class Contrast(NamedTuple):
         """Return whether the same two variants have swapped places."""
         return self.higher.label_part == other.lower.label_part and self.lower.label_part == other.higher.label_part
 
+    def has_variants_of(self, other: "Contrast") -> bool:
+        """Return whether the same two variants are in the same places."""
+        return self.higher.column is other.higher.column and self.lower.column is other.lower.column
+
     @property
     def metric_name(self) -> str:
         return self.row["metric"]
@@ -103,7 +107,7 @@ def main_contrasts(document: CompareDocument) -> list[Contrast]:
     # both, its question is how the systems differ.
     contrasts.sort(key=lambda one: (number_of(one.higher.label_part) is not None, -_size(one, document["highlight"])))
     by_topic: dict[str, list[Contrast]] = {}
-    for contrast in contrasts:
+    for contrast in _with_downtime_before_failover(contrasts):
         metric_name = contrast.metric_name
         topic = "latency" if metric_name in LATENCIES and metric_name not in named else metric_name
         by_topic.setdefault(topic, []).append(contrast)
@@ -121,6 +125,18 @@ def main_contrasts(document: CompareDocument) -> list[Contrast]:
         if second and second not in chosen:
             chosen.append(second)  # compare_answer.py quotes it beside the first difference.
     return chosen
+
+
+def _with_downtime_before_failover(contrasts: Sequence[Contrast]) -> list[Contrast]:
+    """Put each downtime before the longer failover that has caused it, because clients see only the downtime."""
+    downtimes = [contrast for contrast in contrasts if contrast.metric_name == "downtime"]
+    ordered: list[Contrast] = []
+    for contrast in contrasts:
+        if contrast.metric_name == "failover-time":
+            ordered += [each for each in downtimes if each.has_variants_of(contrast) and each not in ordered]
+        if contrast not in ordered:
+            ordered.append(contrast)
+    return ordered
 
 
 def counterpart(first: Contrast, document: CompareDocument) -> Contrast | None:
@@ -177,6 +193,9 @@ def is_trade_off(one: Contrast, other: Contrast) -> bool:
 
 def _size(contrast: Contrast, highlight: Sequence[str]) -> float:
     """Return a difference relative to the higher value. It counts double for client and highlighted metrics."""
+    # A latency that is only a lower bound is the timeout of failed requests. Downtime and availability say that better.
+    if contrast.metric_name in LATENCIES and contrast.higher.value["at_least"]:
+        return 0
     high, low = contrast.higher.value["median"], contrast.lower.value["median"]
     unit = contrast.row["unit"]
     scale = 1 if unit == "share" else abs(high) + SMALL_VALUES.get(unit, 1)

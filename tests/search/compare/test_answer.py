@@ -123,3 +123,31 @@ def test_a_variant_named_none_gets_its_own_verb():
     comparison = comparison_of(column_of(availability__all=0), column_of(availability__all=1))
     comparison.columns[0].label = label("none")
     assert 'and the variant "none" served 0 % of the operations' in sentences(as_document(comparison))[0]
+
+
+def test_the_downtime_comes_before_its_failover_and_a_latency_that_is_only_a_timeout():
+    hot = column_of(downtime__all=0.31, failover_time__all=0.27, latency_p50__faults=6)
+    cold = column_of(downtime__all=1.78, failover_time__all=1.77, latency_p50__faults=902)
+    for result in cold:
+        result.lower_bounds = ("latency-p50/faults",)
+    document = as_document(comparison_of(hot, cold))
+    document["highlight"] = ["failover-time"]
+    assert sentences(document)[0].startswith("column-1 was down for 1.78 s, and column-0 for only 0.31 s")
+
+
+@pytest.mark.parametrize("seeds", [4, 20])
+@pytest.mark.parametrize("is_worse_first", [False, True])
+def test_page_and_terminal_call_only_a_difference_beyond_the_tolerance_worse(seeds, is_worse_first):
+    good = column_of(seeds, latency_p50__faults=180, downtime__all=0.13)
+    bad = column_of(seeds, latency_p50__faults=182, downtime__all=5.04)
+    document = as_document(comparison_of(bad, good) if is_worse_first else comparison_of(good, bad))
+    ratings = {metric["metric"]: metric["values"][1]["rating"] for metric in document["metrics"]}
+    assert ratings == {"latency-p50": "", "downtime": "better" if is_worse_first else "worse"}
+    assert compare_page(document, {}).count("<em>worse</em>") == 1
+
+
+@pytest.mark.parametrize("change", [{"downtime__all": 5.1}, {"availability__all": 0.49}])
+def test_a_new_version_gets_no_tolerance_for_downtime_or_availability(change):
+    old = {"downtime__all": 5, "availability__all": 0.5}
+    comparison = comparison_of(column_of(**old), column_of(**old | change), is_of_versions=True)
+    assert as_document(comparison)["exit_code"] == 1
