@@ -23,6 +23,7 @@ from chaosctl.analysis.history.leadership import (
     leader_failures,
     polling_delays_ns,
     polling_precision_ns,
+    terms_of,
 )
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.quorums import quorum_at
@@ -67,7 +68,8 @@ class FailoverTime:
 
     - With several failovers, the longest counts. `extra.each` lists them all.
     - A fault counts if it targets the leader, or if it is a partition that leaves the leader without a majority.
-    - A fault that the leader survived on its own does not count. Nor does the command that made it leader.
+    - A fault that the leader survived on its own does not count.
+    - Nor does an operator's command that makes a node the leader, or leaves it so.
     - If there was no failover, the value is a lower bound.
     - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
@@ -207,13 +209,22 @@ def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Fault
 
 def _hits_leader(row: FaultRow, term: LeaderTerm, recording: Recording) -> bool:
     """Return whether a fault targets the leader of a term, or leaves it without a majority."""
-    # In a simulation, a command such as "promote" starts the term in the same instant, so its target did not lead yet.
-    if isinstance(row.fault, Operator) and row.time == term.start_ns:
+    if isinstance(row.fault, Operator) and _is_promotion(row, term, recording):
         return False
     if not row.cuts and not row.groups:
         return term.node in row.targets
     reachable = set(recording.info.nodes) - _separated_from(term.node, row)
     return not quorum_at(recording, row.time).is_met_by(reachable)
+
+
+def _is_promotion(command: FaultRow, term: LeaderTerm, recording: Recording) -> bool:
+    """Return whether a command of a pattern has made the leader of this term a leader, or has left it one."""
+    if recording.info.subject_kind != "pattern":  # The action of a service may stop its target for a while.
+        return False
+    if command.time == term.start_ns:  # In a simulation, it starts the term in the same instant.
+        return True
+    next_term = next((other for other in terms_of(recording) if other.start_ns > command.time), None)
+    return next_term is not None and next_term.node == term.node
 
 
 def _separated_from(leader: str, row: FaultRow) -> set[str]:

@@ -202,15 +202,17 @@ def test_polling_does_not_shorten_a_failover_that_never_happened():
     assert (claim_of(measured), measured.bounds[0]) == (AtLeast(9), 9)
 
 
-def test_the_command_that_promotes_a_standby_is_no_fault_on_it(simulate):
+@pytest.mark.parametrize("again", ["", '{ kind = "operator", command = "promote", target = "n2", at = "1.5s" }'])
+def test_the_command_that_promotes_a_standby_is_no_fault_on_it(simulate, again):
     """When the old primary returns at 2 s, the new one starts another term. That is no failover after the command."""
-    run = simulate("""
+    run = simulate(f"""
         duration = "2s"
         system.pattern = "primary-backup"
         workload.rate = 5
         faults = [
-          { kind = "crash", target = "primary", at = "1s" },
-          { kind = "operator", command = "promote", target = "standby", at = "1.2s" },
+          {{ kind = "crash", target = "primary", at = "1s" }},
+          {{ kind = "operator", command = "promote", target = "standby", at = "1.2s" }},
+          {again}
         ]
     """)
     assert run.metric("failover-time") == pytest.approx(0.2, abs=0.01)
