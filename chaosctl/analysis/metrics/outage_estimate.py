@@ -1,16 +1,13 @@
 """What clients can know about an outage: its likely start and end, between a lower and an upper bound.
 
-    successes            |   |                        |   |
+    successes           [-] [-]                      [-] [-]
     missed operations           x    x   x    x
     at_least                    [-------------]
     start_ns to end_ns          [---------------------]
-    at_most                  [------------------------]
+    at_most                 [--------------------------]
 
-Clients observe the system only when they send a request. A failure proves only that the system was down when the
-operation was sent, because the client chose how long to wait. So the bounds depend on the rate, and not on the timeout.
-
-Even if nothing proves an outage, a short one may hide between two successes. Its estimate has a length of 0, and only
-the upper bound is informative: "down for under 0.16 s".
+Even if nothing proves an outage, a short one may hide in any gap. Its estimate has a length of 0, and only the upper
+bound is informative.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,7 +26,7 @@ class OutageEstimate(NamedTuple):
     """When the system was unavailable to some clients, as far as their operations show."""
 
     at_most: Span
-    """The upper bound, such as the whole time between two successes."""
+    """The upper bound: a gap, which contains no whole success."""
     at_least: Span
     """The lower bound: the time for which operations prove that the system was down."""
     start_ns: int
@@ -37,7 +34,7 @@ class OutageEstimate(NamedTuple):
     missed: Sequence[Call] = ()
     """The operations that failed or had to wait, in the order in which they were due."""
     f: str = ""
-    """The kind of operation that was missed, such as "write", if other kinds succeeded meanwhile. Otherwise ""."""
+    """The kind of operation, such as "write", if the estimate rests on this kind alone. Otherwise ""."""
     is_open: bool = False
     """Whether the outage lasted until the load ended."""
     cause_ns: int = END_OF_TIME
@@ -46,6 +43,11 @@ class OutageEstimate(NamedTuple):
     @property
     def seconds(self) -> float:
         return (self.end_ns - self.start_ns) / NS_PER_S
+
+    @property
+    def gap_s(self) -> float:
+        """The length of the upper bound."""
+        return (self.latest_end_ns - self.earliest_start_ns) / NS_PER_S
 
     @property
     def is_proven(self) -> bool:
@@ -80,6 +82,11 @@ class OutageEstimate(NamedTuple):
                 is_open=self.is_open and until_ns == self.latest_end_ns,
             )
             yield part if proven_since_ns <= proven_until_ns else part.as_unproven()
+
+
+def widest_gap(estimates: Iterable[OutageEstimate]) -> OutageEstimate:
+    """Return the estimate with the highest upper bound. Of equal ones, prefer one that rests on all operations."""
+    return max(estimates, key=lambda each: (each.gap_s, not each.f))
 
 
 def notable_outages(estimates: Iterable[OutageEstimate]) -> list[OutageEstimate]:

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import BEFORE, FAULTS, Phases
-from chaosctl.analysis.history.records import NOT_SENT
 
 SLOW_FACTOR = 4
 """A response is slow if it takes this many times the median latency of its kind of operation without faults."""
@@ -26,22 +25,10 @@ class UsualLatencies:
     """The median latency of each route without faults. It is unknown if the route had no success in that time."""
 
     def __init__(self, calls_by_route: dict[Route, list[Call]], phases: Phases) -> None:
-        self._ns_by_route: dict[tuple[str, str], int] = {}
         self._slowest_ns_by_f: dict[str, int] = {}
         for route, calls in calls_by_route.items():
             if usual_ns := _median_without_faults_ns(calls, phases):
-                self._ns_by_route[route] = usual_ns
                 self._slowest_ns_by_f[route.f] = max(self._slowest_ns_by_f.get(route.f, 0), usual_ns)
-
-    def latency_ns(self, call: Call) -> int:
-        """Return how long such an operation of these clients usually takes, or else at the slowest node, or else 0."""
-        f = call.invoked.f
-        return self._ns_by_route.get((f, call.home)) or self._slowest_ns_by_f.get(f, 0)
-
-    def expected_response_ns(self, call: Call) -> int:
-        """Return when a healthy system would have responded."""
-        sent_ns = call.due_ns if call.error == NOT_SENT else call.invoked.time
-        return sent_ns + self.latency_ns(call)
 
     def may_be_slow(self, call: Call) -> bool:
         """Return whether an operation was slow. If the limit for its kind is unknown, any wait counts."""

@@ -226,10 +226,12 @@ def test_an_outage_that_never_ends_meets_no_maximum(fails, verdict):
     assert [threshold.result for threshold in results] == [verdict, "pass"]
 
 
-def test_an_operation_that_no_client_asks_for_again_has_no_open_outage():
+def test_an_operation_that_fails_and_is_never_sent_again_may_be_down_for_the_whole_run():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000)).call(1500, 2000, UNAVAILABLE, f="write")
-    (result,) = judge_thresholds([Threshold(metric="downtime", max=5)], run.metrics(), run.recording)
-    assert result.result == "pass"
+    thresholds = [Threshold(metric="downtime", max=5), Threshold(metric="downtime", f="read", max=5)]
+    of_all, of_reads = judge_thresholds(thresholds, run.metrics(), run.recording)
+    assert (of_all.result, of_all.bound_f, of_reads.result) == ("unknown", "write", "pass")
+    assert 'add "for read"' in of_all.why
 
 
 def test_outages_of_two_partitions_are_not_added_up():
@@ -237,13 +239,13 @@ def test_outages_of_two_partitions_are_not_added_up():
     for start_ms in (1000, 5000):
         run.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
     call_every_100_ms(run, fails=lambda ms: ms // 1000 in (1, 5))
-    assert [run.value("downtime", side=side) for side in ("", "majority", "minority")] == [0, 0, 1.01]
+    assert [run.value("downtime", side=side) for side in ("", "majority", "minority")] == [0, 0, 1]
 
 
 def test_an_outage_can_outlast_its_partition():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n2"], ["n1", "n3"]]))
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 5000, node="n2")
-    assert run.value("downtime", side="minority") == 4.01
+    assert run.value("downtime", side="minority") == 4
     assert run.value("downtime", side="minority", phase="faults") == 1
 
 

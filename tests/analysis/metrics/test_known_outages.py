@@ -129,8 +129,23 @@ def test_the_bounds_contain_the_truth_among_stray_errors(outage, load, timeout_m
 def test_twenty_even_requests_measure_an_outage_within_20_percent(outage, load, mix, others):
     requests = [each._replace(f=mix[number % len(mix)]) for number, each in enumerate(load.requests())]
     downtime = Measured("downtime", record(outage.hit(requests), [outage.fault, *others], timeout_ms=1000))
-    assert_tight(downtime.find(), outage.seconds)
-    assert downtime.find().extra["outages"] == 1
+    value = downtime.find()
+    assert [value.value, value.bounds[0]] == pytest.approx([outage.seconds] * 2, rel=0.2)
+    # A kind may be sent only once in each round of the mix, which widens its gap at both ends.
+    assert value.bounds[1] <= 1.2 * outage.seconds + 2 * (len(mix) - 1) / load.rate
+    assert value.extra["outages"] == 1
+
+
+@examples
+@given(outages(st.just(KINDS)), loads(), st.integers(1, 300), st.booleans())
+def test_no_latency_brings_the_upper_bound_below_the_truth(outage, load, mean_ms, has_fault):
+    """Each request meets the system at one moment, and its ways there and back take random times."""
+    draw = random.Random(load.seed)
+    requests = []
+    for served in outage.hit(load.requests()):
+        there_ms, back_ms = min(served.sent_ms, draw.expovariate(1 / mean_ms)), draw.expovariate(1 / mean_ms)
+        requests.append(served._replace(sent_ms=served.sent_ms - there_ms, took_ms=there_ms + served.took_ms + back_ms))
+    assert_not_flattered(Measured("downtime", record(requests, [outage.fault] if has_fault else [])), outage.seconds)
 
 
 @examples
@@ -229,7 +244,7 @@ def test_scattered_errors_slow_successes_and_a_dead_shard_are_no_outage(ratio):
                 requests += shard.hit([request])
         if Measured("downtime", record(requests, [shard.fault])).find().value:
             mistaken.append(seed)
-    assert mistaken == []
+    assert len(mistaken) <= (1 if ratio > 0.5 else 0)  # The limit that metrics.md states.
 
 
 @examples

@@ -3,7 +3,17 @@
 import pytest
 
 from chaosctl.analysis.metrics.degradation import degraded_periods
-from tests.analysis.metrics.known_outages import END_MS, Fault, Load, Measured, Outage, Request, command, record
+from tests.analysis.metrics.known_outages import (
+    END_MS,
+    REPAIR_MS,
+    Fault,
+    Load,
+    Measured,
+    Outage,
+    Request,
+    command,
+    record,
+)
 from tests.analysis.metrics.run_builder import MS
 
 SYMBOLS = {
@@ -34,29 +44,31 @@ def times_ms(run, metric="downtime", **selection):
 @pytest.mark.parametrize(
     ("picture", "healthy", "f", "expected_ms"),
     [
-        pytest.param("xx", ".", "", (0, 0, 300), id="two-failures"),
-        pytest.param("xxx", ".", "", (198, 302, 400), id="three-failures"),
-        pytest.param("x.xxx", ".", "", (198, 302, 400), id="one-error-nearby"),
-        pytest.param("x.xxx.x", ".", "", (0, 0, 400), id="degraded"),
-        pytest.param("x.xxxxxxx.x", ".", "", (0, 0, 800), id="just-within-chance"),  # 3 * (5 / 15) ** 7 > 0.001
-        pytest.param("x.xxxxxxxx.x", ".", "", (698, 802, 900), id="too-long-for-chance"),
-        pytest.param(f"x.{'x' * 11}." * 2, ".", "", (0, 0, 1200), id="brief-dead-shard"),  # 4 * (16 / 26) ** 11 > 0.001
-        pytest.param(f"xxxxx.x.x.{'x' * 25}.x", ".", "", (2398, 2502, 2600), id="stutter"),
-        pytest.param(f"x{'.' * 20}xxx{'.' * 20}x", ".", "", (0, 0, 400), id="rare-errors"),
-        pytest.param(f"x{'.' * 20}xxxx{'.' * 20}x", ".", "", (298, 402, 500), id="too-long-for-rare-errors"),
-        pytest.param("s.xxx.s", ".", "", (198, 302, 400), id="slow-successes-nearby"),
-        pytest.param("O.xxx.O", "o.", "", (198, 302, 400), id="errors-at-another-node"),
-        pytest.param("S", ".", "", (0, 0, 158), id="one-slow-success"),
-        pytest.param(" " * 9, ".", "", (0, 0, 463), id="no-requests"),  # Four mean intervals: 4 * 5900 / 51
-        pytest.param(" " * 9, ".", "write", (0, 0, 1000), id="no-requests-of-the-selected-kind"),
-        pytest.param("xxx", ".r", "", (198, 302, 500), id="reads-do-not-bound-writes"),
-        pytest.param("xRx", ".r", "", (198, 302, 400), id="reads-that-failed-too-do"),
-        pytest.param("xRxRx", ".r", "read", (198, 502, 700), id="only-reads-prove-it-for-reads"),
-        pytest.param("xxxrx", "r.", "", (398, 602, 700), id="one-read-within"),
-        pytest.param("xRxrrxRx", ".r", "", (198, 302, 1000), id="reads-recover-in-between"),
-        pytest.param("xr", ".r", "", (0, 0, 400), id="one-failure-of-a-kind"),
-        pytest.param("rrSr", ".r", "", (0, 0, 458), id="one-wait-of-a-kind"),
-        pytest.param("rrsr", ".r", "", (0, 0, 138), id="one-brief-wait-of-a-kind"),
+        pytest.param("xx", ".", "", (0, 0, 302), id="two-failures"),
+        pytest.param("xxx", ".", "", (200, 300, 402), id="three-failures"),
+        pytest.param("x.xxx", ".", "", (200, 300, 402), id="one-error-nearby"),
+        pytest.param("x.xxx.x", ".", "", (0, 0, 402), id="degraded"),
+        pytest.param(f"x.{'x' * 11}.x", ".", "", (0, 0, 1202), id="just-within-chance"),  # 3 * (2 / 4) ** 11 > 0.001
+        pytest.param(f"x.{'x' * 12}.x", ".", "", (1100, 1200, 1302), id="too-long-for-chance"),
+        pytest.param(f"x.{'x' * 11}." * 2, ".", "", (0, 0, 1202), id="brief-dead-shard"),
+        pytest.param(f"xxxxx.x.x.{'x' * 25}.x", ".", "", (2400, 2500, 2602), id="stutter"),
+        pytest.param(f"x{'.' * 10}xxx{'.' * 10}x", ".", "", (0, 0, 402), id="rare-errors"),
+        pytest.param(f"x{'.' * 10}xxxx{'.' * 10}x", ".", "", (300, 400, 502), id="too-long-for-rare-errors"),
+        pytest.param("s.xxx.s", ".", "", (200, 300, 402), id="slow-successes-nearby"),
+        pytest.param("O.xxx.O", "o.", "", (200, 300, 402), id="errors-at-another-node"),
+        pytest.param("S", ".", "", (0, 0, 160), id="one-slow-success"),
+        pytest.param(" " * 9, ".", "", (0, 0, 1002), id="no-requests"),
+        pytest.param(" " * 9, ".", "write", (0, 0, 1002), id="no-requests-of-the-selected-kind"),
+        pytest.param(f"xxxx{' ' * 10}xxx", ".", "", (300, 300, 1802), id="the-load-pauses-between-two-outages"),
+        pytest.param("xxxx   xxx", ".", "", (900, 1000, 1102), id="a-long-interval-is-no-pause"),
+        pytest.param("xxx", ".r", "", (200, 300, 502), id="reads-do-not-bound-writes"),
+        pytest.param("xRx", ".r", "", (200, 300, 502), id="nor-do-reads-that-failed-too"),
+        pytest.param("xRxRx", ".r", "read", (200, 500, 702), id="only-reads-prove-it-for-reads"),
+        pytest.param("xxxrx", "r.", "", (400, 600, 702), id="one-read-within"),
+        pytest.param("xRxrrxRx", ".r", "", (200, 300, 1002), id="reads-recover-in-between"),
+        pytest.param("xr", ".r", "", (0, 0, 402), id="one-failure-of-a-kind"),
+        pytest.param("rrSr", ".r", "", (0, 0, 460), id="one-wait-of-a-kind"),
+        pytest.param("rrsr", ".r", "", (0, 0, 140), id="one-brief-wait-of-a-kind"),
     ],
 )
 def test_downtime_of_a_picture(picture, healthy, f, expected_ms):
@@ -64,19 +76,19 @@ def test_downtime_of_a_picture(picture, healthy, f, expected_ms):
 
 
 def test_an_outage_may_begin_before_the_first_request():
-    assert times_ms(record(drawn("xxx")[10:], [Fault(900, 1250)])) == (198, 302, 402)
+    assert times_ms(record(drawn("xxx")[10:], [Fault(900, 1250)])) == (200, 300, 1302)
 
 
 def test_each_phase_gets_its_part_of_an_outage():
     run = record(drawn("x" * 10), [Fault(950, 1450)])
-    assert [times_ms(run, phase=phase)[1] for phase in ("before", "faults", "after", "all")] == [0, 450, 552, 1002]
+    assert [times_ms(run, phase=phase)[1] for phase in ("before", "faults", "after", "all")] == [0, 450, 550, 1000]
 
 
 def test_a_request_that_waited_for_a_free_client_proves_nothing_until_it_is_sent():
     run = record(drawn("xxx"))
     [first] = [row for row in run.recording.operations if row.time == 1000 * MS]
     first.waited = 50 * MS
-    assert times_ms(run) == (198, 352, 400)
+    assert times_ms(run) == (200, 350, 402)
 
 
 def test_requests_that_were_all_in_flight_prove_no_recovery_time():
@@ -86,12 +98,12 @@ def test_requests_that_were_all_in_flight_prove_no_recovery_time():
 
 
 def test_errors_under_an_earlier_fault_do_not_explain_an_outage():
-    assert times_ms(record(drawn("x.x.xxx"), [Fault(950, 1250), Fault(1350, 1650)])) == (198, 302, 400)
+    assert times_ms(record(drawn("x.x.xxx"), [Fault(950, 1250), Fault(1350, 1650)])) == (200, 300, 402)
 
 
 def test_a_request_that_a_fault_catches_in_flight_counts_from_that_fault():
-    assert times_ms(record(drawn("xxx"), [Fault(1001, 1250)])) == (198, 301, 400)
-    assert times_ms(record(drawn("xr", ".r"), [Fault(1001, 1250)])) == (0, 0, 200)
+    assert times_ms(record(drawn("xxx"), [Fault(1001, 1250)])) == (199, 299, 402)
+    assert times_ms(record(drawn("xr", ".r"), [Fault(1001, 1250)])) == (0, 0, 402)
 
 
 @pytest.mark.parametrize(("at_ms", "verdict"), [(990, "unknown"), (1010, "pass")])
@@ -103,30 +115,29 @@ def test_a_command_is_cleared_only_by_a_failure_before_it(at_ms, verdict):
 @pytest.mark.parametrize(
     ("latency_ms", "hang_ms", "nodes", "expected_ms"),
     [
-        (2, 50, 1, (0, 0, 50)),
-        (2, 51, 1, (49, 51, 51)),
-        (10, 200, 1, (0, 0, 200)),
-        (10, 201, 1, (191, 201, 201)),
-        (10, 201, 3, (0, 201, 201)),  # Another node may have been ready.
+        (2, 52, 1, (0, 0, 54)),
+        (2, 53, 1, (51, 51, 55)),
+        (20, 80, 1, (0, 0, 100)),  # It is not four times as slow as usual.
+        (20, 81, 1, (61, 61, 101)),
+        (20, 81, 3, (0, 61, 101)),  # Another node may have been ready.
     ],
 )
 def test_one_hang_shows_an_outage_in_a_closed_loop(latency_ms, hang_ms, nodes, expected_ms):
-    times = [*range(0, 200, latency_ms), *range(200 + hang_ms, 600, latency_ms)]
+    times = [*range(0, 200, latency_ms), *range(200 + hang_ms, REPAIR_MS, latency_ms)]
     requests = [Request(200, hang_ms), *(Request(at_ms, latency_ms) for at_ms in times)]
     assert times_ms(record(requests, is_closed_loop=True, nodes=nodes)) == expected_ms
 
 
-def test_a_slow_system_can_have_an_outage_that_makes_no_request_slow():
+def test_the_gap_covers_an_outage_that_makes_no_request_slow():
     outage = Outage(1000, 1800, "hold")
     run = record(outage.hit(Load(rate=20, latency_ms=400, nodes=3).requests()), [outage.fault])
-    at_least_ms, estimate_ms, at_most_ms = times_ms(run)
+    at_least_ms, _, at_most_ms = times_ms(run)
     assert at_least_ms <= 800 <= at_most_ms
-    assert estimate_ms == pytest.approx(800, abs=50)
 
 
 def test_a_backlog_after_a_pause_does_not_pass_for_a_slow_system():
     requests = [each._replace(took_ms=2002) if 1000 <= each.sent_ms < 3300 else each for each in drawn("")]
-    assert times_ms(record(requests, [Fault(1000, 3000, "pause")])) == (2000, 2002, 2100)
+    assert times_ms(record(requests, [Fault(1000, 3000, "pause")])) == (1900, 1900, 2102)
 
 
 @pytest.mark.parametrize(("added", "availability"), [("499ms", 1), ("500ms", 0)])
@@ -157,7 +168,7 @@ def test_a_response_at_the_usual_latency_did_not_wait_for_a_fault(took_ms, avail
 @pytest.mark.parametrize("start_ms", [0, 500])
 def test_requests_that_wait_long_after_a_fault_do_not_set_the_usual_latency(start_ms):
     run = record(Outage(start_ms, start_ms + 4000, "hold").hit(drawn("")), [Fault(start_ms, start_ms + 50)])
-    assert times_ms(run)[:2] == (4000, 4002)
+    assert times_ms(run)[:2] == (4000, 4000)
 
 
 @pytest.mark.parametrize(
@@ -172,7 +183,7 @@ def test_a_failure_at_the_repair_is_ordinary_only_after_a_longer_streak(picture,
     ("picture", "expected_ms"),
     [
         pytest.param("", (0, 0, 52), id="at-once"),
-        pytest.param("..xxx", (450, 552, 552), id="outage"),
+        pytest.param("..xxx", (450, 550, 552), id="outage"),
         pytest.param("..x", (0, 0, 352), id="one-error"),
         pytest.param("..S", (0, 0, 52), id="one-slow-success"),
         pytest.param("x.x.x", (0, 0, 1250), id="stray-errors"),  # It takes 8 successes: 0.4 ** 8 < 0.001.
@@ -206,4 +217,4 @@ def test_a_side_without_a_quorum_stays_available_only_if_it_serves_each_kind(rea
     isolated = Outage(1000, 3000).hit(Request(at_ms, 2, "cas", "n2") for at_ms in range(0, END_MS, 100))
     run = record(drawn("." * 10 + "R." * read_count) + isolated, quorum=None)
     run.fault(1000, 3000, "partition", groups=[["n1"], ["n2"]])
-    assert times_ms(run)[1] == (2002 if is_down else 0)
+    assert times_ms(run)[1] == (2000 if is_down else 0)

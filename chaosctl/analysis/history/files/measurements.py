@@ -117,6 +117,11 @@ class MeasuredValue(msgspec.Struct):
         return max(self.bounds, default=0)
 
     @property
+    def bound_f(self) -> str:
+        """The kind of operation on which the upper bound rests, or "" if it rests on all that this value covers."""
+        return str(self.extra.get("bound_f", ""))
+
+    @property
     def type(self) -> str:
         """The part of a total that this value covers, such as one cause of aborts. It is empty for the total."""
         return str(self.extra.get("type", ""))

@@ -1,0 +1,115 @@
+"""The lower bound of downtime: a *streak* is a series of requests, sent one after another, that all failed or hung.
+
+    successes   [--]  [--]                        [--]  [--]
+    missed                  [-x  [-x  [-x  [-x
+    streak                  [--------------]
+
+A failure proves only that the system was down when the request was sent, because the client chose how long to wait. We
+assume that it was also down between two such requests, unless the load paused there.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from functools import cached_property
+from math import log
+from operator import attrgetter
+from statistics import median_low
+
+from chaosctl.analysis.history.calls import Call
+from chaosctl.analysis.history.spans import Span
+from chaosctl.analysis.metrics.chance import MIN_CHANCE
+from chaosctl.analysis.metrics.demand import Demand
+from chaosctl.analysis.metrics.gaps import Gaps
+from chaosctl.analysis.metrics.outage_estimate import MIN_NOTABLE_NS
+
+MIN_MISSED = 3
+"""It takes so many requests in a row to show an outage, or a new latency. Even a healthy system loses one or two."""
+
+NEARBY_INTERVALS = 20
+"""The rate at some time is taken from so many intervals between requests, because stages change it."""
+
+
+class Series:
+    """Some requests, such as all writes, with their gaps and their streaks."""
+
+    def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:
+        self._demand = demand
+        self._calls = sorted(calls, key=attrgetter("sent_ns"))
+        self._served = [call for call in self._calls if not demand.is_unserved(call)]
+        self._responses_ns = sorted(call.ended_ns for call in calls if call.has_result)
+        self.gaps = Gaps(calls, demand.watched)
+
+    @cached_property
+    def streaks(self) -> list[list[Call]]:
+        """The streaks, in order. Each lies within one gap."""
+        streaks: list[list[Call]] = []
+        open_until_ns = -1  # Until when a request may continue the streak of the previous one.
+        for call in self._calls:
+            may_continue = call.sent_ns <= open_until_ns and not self._has_paused(streaks[-1], call)
+            if may_continue and self._is_missed(call, is_in_streak=True):
+                streaks[-1].append(call)
+            elif self._is_missed(call, is_in_streak=False):
+                streaks.append([call])
+                _, open_until_ns = self.gaps.at(call.sent_ns)
+            else:
+                open_until_ns = -1
+        return streaks
+
+    def count_responses(self, start_ns: int, end_ns: int) -> int:
+        return bisect_right(self._responses_ns, end_ns) - bisect_left(self._responses_ns, start_ns)
+
+    def served_ns(self, response_ns: int) -> int:
+        """Return when the system was back, if a response ends an outage: that time, less the current latency."""
+        return response_ns - median_low(self._next_latencies_ns(response_ns))
+
+    def _is_missed(self, call: Call, *, is_in_streak: bool) -> bool:
+        """Return whether a request failed, or hung while nobody got a response.
+
+        If latency rises to 0.3 s, no response arrives for that long either. But then the next requests are as slow. So
+        a hang is the time beyond their latency. To begin a streak, it must exceed both that latency and 50 ms. To
+        continue one, either is enough, because the last requests of an outage wait only briefly.
+        """
+        if not call.has_result:
+            return True
+        if call.ended_ns - call.sent_ns <= (0 if is_in_streak else MIN_NOTABLE_NS):
+            return False
+        if self._demand.is_unserved(call):
+            return True
+        response_ns = self._responses_ns[bisect_right(self._responses_ns, call.sent_ns)]
+        latency_ns = max(self._next_latencies_ns(response_ns))
+        hang_ns = response_ns - call.sent_ns - latency_ns
+        if is_in_streak:
+            return hang_ns > min(MIN_NOTABLE_NS, latency_ns)
+        return hang_ns > max(MIN_NOTABLE_NS, latency_ns)
+
+    def _has_paused(self, streak: list[Call], call: Call) -> bool:
+        return pause_within((streak[-1].due_ns, call.due_ns), self._demand, len(streak)) is not None
+
+    def _next_latencies_ns(self, time_ns: int) -> list[int]:
+        """Return the latencies of the next few successes that were sent from a time on, or else of the last one."""
+        first = bisect_left(self._served, time_ns, key=attrgetter("sent_ns"))
+        following = self._served[first : first + MIN_MISSED] or self._served[-1:]
+        return [call.ended_ns - call.sent_ns for call in following] or [0]
+
+
+def pause_within(span: Span, demand: Demand, count: int = 1) -> Span | None:
+    """Return the first time within a span in which the load paused, as in a stage with a rate of 0.
+
+    Of `count` random intervals, one exceeds n times their mean with a chance of about count * e ** -n. An interval that
+    is too long for this chance is a pause. The clients of a closed loop never pause.
+    """
+    if not demand.has_rate:
+        return None
+    times_ns = demand.due_times_ns
+    first, stop = (bisect_left(times_ns, time_ns, hi=len(times_ns) - 1) for time_ns in span)
+    for number in range(first, stop):
+        start_ns, end_ns = times_ns[number : number + 2]
+        before_ns = _mean_interval_ns(times_ns[max(0, number - NEARBY_INTERVALS) : number + 1])
+        after_ns = _mean_interval_ns(times_ns[number + 1 : number + 2 + NEARBY_INTERVALS])
+        if end_ns - start_ns > max(before_ns, after_ns) * log(count / MIN_CHANCE):
+            return start_ns, end_ns
+    return None
+
+
+def _mean_interval_ns(times_ns: Sequence[int]) -> float:
+    return (times_ns[-1] - times_ns[0]) / max(1, len(times_ns) - 1)

@@ -1,0 +1,44 @@
+"""The script in metrics.md gives chaosctl's upper bound of downtime, and its availability, from the history alone."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import chaosctl
+
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "metrics.md"
+
+CRASH = '{ kind = "crash", target = "n1", at = "1s", duration = "600ms" }'
+FAILOVER = '{ kind = "crash", target = "leader", at = "1s" }'
+PAUSE = '{ kind = "pause", target = ["n1", "n2"], at = "1s", duration = "400ms" }'
+LATE_RESPONSES = '{ kind = "delay", to = "clients", amount = "300ms", jitter = "300ms", at = "500ms", duration = "1s" }'
+JITTER = 'network.latency = { distribution = "exponential", mean = "40ms" }'
+
+RUNS = [
+    pytest.param("single", "", "", id="no-fault"),
+    pytest.param("single", CRASH, JITTER, id="jitter"),
+    pytest.param("raft", FAILOVER, "", id="startup-and-failover"),
+    pytest.param("quorum-register", f"{PAUSE}, {LATE_RESPONSES}", "", id="late-responses"),
+    pytest.param("message-transaction", CRASH, "", id="rare-kind"),
+    pytest.param("primary-backup", CRASH, "", id="redirects"),
+]
+SEEDS = [pytest.param([1], marks=pytest.mark.thorough), pytest.param(range(2, 12), marks=pytest.mark.conformance)]
+
+
+@pytest.mark.parametrize("seeds", SEEDS)
+@pytest.mark.parametrize(("pattern", "faults", "network"), RUNS)
+def test_the_script_of_the_docs_recounts_a_run(pattern, faults, network, seeds, tmp_path):
+    [script] = re.findall(r"### Recount it yourself.*?```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    file = tmp_path / "e.toml"
+    workload = 'workload = { rate = 30, timeout = "1s" }'
+    file.write_text(f'duration = "2s"\nsystem.pattern = "{pattern}"\n{workload}\n{network}\nfaults = [{faults}]')
+    for seed in seeds:
+        run = chaosctl.run(file, simulate=True, seed=seed, results=tmp_path)
+        command = [sys.executable, "-c", script, str(run.folder), "2", "1"]
+        printed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+        bound_s, availability = map(float, re.findall(r"\d[\d.e-]*", printed))
+        assert bound_s == pytest.approx(run.metrics.find("downtime").upper_bound), seed
+        assert availability == pytest.approx(run.metrics.find("availability").value), seed
