@@ -4,7 +4,7 @@
     Over time      partition          ████                    ████
                    lost writes                                ▂▅▃▂
     Consistency    lost-writes     0                       24 (21 to 30)  worse
-    Downtime       downtime        0.117 s  worse          under 0.05 s
+    Downtime       downtime        0.117 s  worse          0.052 s
     Availability   availability    60 %  worse             100 %
     Cost           latency-p50     6 ms  worse             2 ms
 

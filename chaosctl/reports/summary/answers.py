@@ -42,7 +42,13 @@ from chaosctl.reports.details.blame import Blame, blame_of
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.rows import SummaryRow, row_of, threshold_on, thresholds_of
 from chaosctl.reports.timeline.facts import roles_at
-from chaosctl.reports.timeline.outage_words import further_outages, longest_outage_phrase
+from chaosctl.reports.timeline.outage_words import (
+    further_outages,
+    longest_outage_phrase,
+    resolution_text,
+    wider_gap,
+    with_bounds_of_longest,
+)
 from chaosctl.reports.timeline.outages import fault_behind_downtime
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
 from chaosctl.reports.wording.formatting import format_measured, join_nonempty
@@ -56,6 +62,7 @@ MAX_FAULTS = 3
 MAX_NAMED_FAULTS = 12
 """More different faults than this are only counted by their kind."""
 
+NO_OUTAGE = "no outage seen"
 NO_PROVEN_CAUSE = "preceded the failure; cause not proven"
 
 
@@ -189,10 +196,9 @@ def downtime_rows(run: StoredRun) -> list[SummaryRow]:
     if info.setup.is_counterexample:
         return [SummaryRow(DOWNTIME, "not measured", "a counterexample has no real timing")]
     if measured := threshold_on(run, DOWNTIME) or overall_value(run, DOWNTIME):
-        first = row_of(run, DOWNTIME, measured)
-        value = join_nonempty(" ", first.value, longest_outage_phrase(run.recording))
-        others = [SummaryRow(DOWNTIME, printable(text), remark) for text, remark in further_outages(run.recording)]
-        return [first._replace(value=printable(value)), *others]
+        others = [*wider_gap(run.recording, measured), *further_outages(run.recording)]
+        rows = [SummaryRow(DOWNTIME, printable(text), remark) for text, remark in others]
+        return [_longest_outage_row(run, measured), *rows]
 
     failover = overall_value(run, "failover-time")
     failover_s = failover.value if failover and failover.value else 0
@@ -204,6 +210,17 @@ def downtime_rows(run: StoredRun) -> list[SummaryRow]:
         row = row_of(run, "failover-time", failover)
         return [row._replace(name=DOWNTIME, value=f"{row.value} until failover to a new leader")]
     return [SummaryRow(DOWNTIME, "not measured", _why_not_measured(run))]
+
+
+def _longest_outage_row(run: StoredRun, measured: MeasuredValue | ThresholdResult) -> SummaryRow:
+    """Return the row that gives one outage with its own bounds, or says that none was seen."""
+    recording = run.recording
+    whom = longest_outage_phrase(recording)
+    if measured.bounds and not measured.value and not measured.is_lower_bound:
+        value = join_nonempty(" ", NO_OUTAGE, whom, f"({resolution_text(recording)})")
+        return row_of(run, DOWNTIME, measured)._replace(value=printable(value), number=NO_OUTAGE)
+    row = row_of(run, DOWNTIME, with_bounds_of_longest(recording, measured))
+    return row._replace(value=printable(join_nonempty(" ", row.value, whom)))
 
 
 def _why_not_measured(run: StoredRun) -> str:

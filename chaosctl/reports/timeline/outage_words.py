@@ -9,14 +9,20 @@ outages.py chooses the outages. The `f` of one names a kind of operation, such a
 """
 
 from collections.abc import Collection, Iterator, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.history.files.findings import ThresholdResult
+from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import merge_spans, overlapping_spans
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
-from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
-from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages, widest_gap
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
 from chaosctl.faults.wording import name_nodes
 from chaosctl.reports.timeline.outages import (
@@ -27,7 +33,7 @@ from chaosctl.reports.timeline.outages import (
     outages_of_some_clients,
 )
 from chaosctl.reports.wording.fault_text import occurrence_name
-from chaosctl.reports.wording.formatting import format_measured, uncertainty_text
+from chaosctl.reports.wording.formatting import format_measured, uncertainty_text, upper_bound_text
 from chaosctl.support.units import NS_PER_S
 
 
@@ -58,11 +64,56 @@ def _leaves_out_cut_off_clients(recording: Recording, longest: OutageEstimate | 
     return bool(overlapping_spans(cut_off, longest.span) if longest else cut_off)
 
 
+def resolution_text(recording: Recording) -> str:
+    """Return "resolution 0.16 s": the longest outage that a run without one could have overlooked."""
+    widest = widest_gap(outages_of(recording).counted_for_slice(Slice()))
+    text = f"resolution {upper_bound_text(widest.gap_s, widest.f)}"
+    if failure_count := sum(not call.has_result for call in widest.missed):
+        return f"{text}, in which {count_text(failure_count, 'request')} failed"
+    return text
+
+
+def with_bounds_of_longest(
+    recording: Recording, measured: MeasuredValue | ThresholdResult
+) -> MeasuredValue | ThresholdResult:
+    """Return the downtime of a whole run with the bounds of its longest outage, which other gaps may exceed."""
+    longest = longest_outage(recording)
+    if longest is None or measured.is_lower_bound:
+        return measured
+    bounds = downtime_of([longest], demand_of(recording).phases).bounds
+    if isinstance(measured, ThresholdResult):
+        return replace(measured, bounds=bounds, bound_f="")
+    return replace(measured, extra=measured.extra | {"bounds": bounds, "bound_f": ""})
+
+
 class OutageRow(NamedTuple):
     """A further row below the downtime."""
 
     value: str
     remark: str = ""
+
+
+def wider_gap(recording: Recording, measured: MeasuredValue | ThresholdResult) -> Iterator[OutageRow]:
+    """Yield the upper bound of the whole run if it is not that of the longest outage, and may change a reader's mind.
+
+    After a failover, a rare kind of operation may simply not be sent for a while. That says nothing new about the
+    outage, so it gets a row only if it leaves a threshold undecided.
+    """
+    longest = longest_outage(recording)
+    if longest is None or not uncertainty_text(measured):
+        return
+    widest = widest_gap(outages_of(recording).counted_for_slice(Slice()))
+    if widest.gap_s <= longest.gap_s:
+        return
+    limit_s = measured.max if isinstance(measured, ThresholdResult) else None
+    leaves_undecided = limit_s is not None and min(measured.bounds) <= limit_s < widest.gap_s
+    start_ns, end_ns = longest.at_most
+    of_longest = [call for call in widest.missed if start_ns <= call.ended_ns and call.sent_ns <= end_ns]
+    is_same_outage = bool(of_longest) and len(of_longest) == len(widest.missed)
+    if leaves_undecided or (widest.gap_s > 2 * longest.seconds and not is_same_outage):
+        start_s, end_s = (time_ns / NS_PER_S for time_ns in widest.at_most)
+        bound = upper_bound_text(widest.gap_s, widest.f)
+        yield OutageRow(f"at most {bound}", f"no success from {start_s:.2f} to {end_s:.2f} s")
 
 
 def further_outages(recording: Recording) -> Iterator[OutageRow]:
@@ -100,7 +151,10 @@ def outage_text(recording: Recording, outages: Sequence[OutageEstimate], *, at_l
     """Return the length of the longest of these outages as the summary words it, or "" if none is notable."""
     if not notable_outages(outages):
         return ""
+    longest = max(outages, key=attrgetter("seconds"))
     downtime = downtime_of(outages, demand_of(recording).phases)
+    if not downtime.is_lower_bound:
+        downtime = downtime_of([longest._replace(f="")], demand_of(recording).phases)
     return uncertainty_text(downtime) or format_measured(downtime, "s", at_least=at_least)
 
 

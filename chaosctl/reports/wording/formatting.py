@@ -41,10 +41,7 @@ PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 """Units that follow the number. Other metrics are counts, whose name says what they count."""
 
 MIN_WIDTH_S = 0.05
-"""If the two bounds of a time are closer than this, we show them only if a threshold lies between them.
-
-`with_uncertainty` also treats a time below this as near 0.
-"""
+"""If the two bounds of a time are closer than this, we show them only if a threshold lies between them."""
 
 FEW_SAMPLES = 200
 """A share of so few samples is shown in whole percent."""
@@ -101,7 +98,7 @@ def format_measured(
     at_least: str = ">=",
     threshold_precision_s: float = 0,
 ) -> str:
-    """Format a value with no more digits than the run has measured: "0.14 s", "67 %", ">= 2 s", "under 0.16 s".
+    """Format a value with no more digits than the run has measured, such as "0.14 s", "67 %" or ">= 2 s".
 
     Without a value, return "". `threshold_precision_s` is the precision of a polled time, which a `ThresholdResult`
     does not record.
@@ -125,7 +122,7 @@ def format_measured(
     if not measured.bounds:
         return text
     _low, high = measured.bounds
-    return with_uncertainty(text, value, high)
+    return with_uncertainty(text, value, high, bound_f=measured.bound_f)
 
 
 def _beside_limit(value: float, threshold: ThresholdResult, unit: str, precision_s: float) -> str:
@@ -162,22 +159,25 @@ def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:
     return f"{at_least} {text}" if value["at_least"] else with_uncertainty(text, value["median"], value["upper_bound"])
 
 
-def with_uncertainty(text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False) -> str:
+def with_uncertainty(
+    text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False, bound_f: str = ""
+) -> str:
     """Return `text`, which is the formatted `value`, changed so that it claims no more than was measured.
 
-    A lower bound gets the prefix ">=". A time near 0 whose upper bound is much higher becomes "under 0.16 s", because
-    the run does not prove the small value. `upper_bound_s` is 0 for a value that has no `bounds`.
+    A lower bound gets the prefix ">=". A time of 0 becomes "none seen (resolution 0.16 s)", because the run cannot rule
+    out a shorter one. `upper_bound_s` is 0 for a value that has no `bounds`.
     """
     if is_lower_bound:
         return f">= {text}"
-    if upper_bound_s and _is_unproven_near_zero(value, upper_bound_s):
-        return f"under {math.ceil(100 * upper_bound_s) / 100:.2f} s"
+    if upper_bound_s and not value:
+        return f"none seen (resolution {upper_bound_text(upper_bound_s, bound_f)})"
     return text
 
 
-def _is_unproven_near_zero(time_s: float, upper_bound_s: float) -> bool:
-    """Return whether a time is near 0, but may in truth have been more than twice as long."""
-    return time_s < min(MIN_WIDTH_S, upper_bound_s / 2)
+def upper_bound_text(upper_bound_s: float, bound_f: str = "") -> str:
+    """Return "0.16 s", rounded up, with the kind of operation on which the bound rests, if it rests on one."""
+    text = f"{math.ceil(round(100 * upper_bound_s, 6)) / 100:.2f} s"
+    return f'{text} for "{bound_f}"' if bound_f else text
 
 
 def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
@@ -185,11 +185,9 @@ def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
 
     That is so if a threshold lies between them, or if the truth may be half or twice of the value.
     """
-    if not measured.bounds or measured.value is None or measured.is_lower_bound:
+    if not measured.bounds or not measured.value or measured.is_lower_bound:
         return ""
     low, high = measured.bounds
-    if _is_unproven_near_zero(measured.value, high):  # `with_uncertainty` calls that "under 0.16 s".
-        return ""
     matters = high - low > MIN_WIDTH_S and (low < measured.value / 2 or high > 2 * measured.value)
     if isinstance(measured, ThresholdResult):
         for limit in (measured.min, measured.max):
@@ -197,7 +195,8 @@ def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
                 matters = True
     if not matters:
         return ""
-    return f"{math.floor(100 * low) / 100:.2f} to {math.ceil(100 * high) / 100:.2f} s"
+    text = f"{math.floor(100 * low) / 100:.2f} to {upper_bound_text(high)}"
+    return f'{text} (upper bound from "{measured.bound_f}")' if measured.bound_f else text
 
 
 def slice_label(name: str) -> str:

@@ -94,7 +94,7 @@ def test_a_part_never_stands_for_the_whole_nor_the_whole_for_a_part(selection):
 def test_the_advised_rate_narrows_the_bounds_to_a_quarter_of_the_margin(low, keys, is_closed_loop, advice):
     one_per_second = RecordingBuilder(is_closed_loop=is_closed_loop).calls(10)
     result = judged(between(low, 3), run=one_per_second, **keys)
-    assert f"between {low} and 3 s" in result.why_without_advice
+    assert f"between {low}.00 and 3.00 s" in result.why_without_advice
     assert advice in result.why
 
 

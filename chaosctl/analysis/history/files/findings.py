@@ -323,6 +323,8 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     is_lower_bound: bool = False
     bounds: list[float] = []
     """The lowest and the highest value that the metric may really have had. It is empty if `value` is exact."""
+    bound_f: str = ""
+    """The kind of operation on which the upper bound rests, if it rests on one."""
     samples: int = 0
     why: str = ""
     why_without_advice: str = ""

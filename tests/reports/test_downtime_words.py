@@ -1,0 +1,72 @@
+"""The first screen cannot be misread about downtime, and its advice for an undecided threshold works."""
+
+import re
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+
+pytestmark = pytest.mark.thorough
+
+SINGLE = 'duration = "3s"\nsystem = { pattern = "single", nodes = 1 }\n'
+
+RARE_AUDITS = """duration = "8s"
+system.pattern = "message-transaction"
+workload.rate = 20
+faults = [{ kind = "crash", when = { point = "resource-manager.local:post" }, at = "2s", duration = "2s" }]
+"""
+
+PAUSED_LOAD = """workload.stages = [
+    { duration = "1s", rate = 100 },
+    { duration = "0s", rate = 0 },
+    { duration = "1s", rate = 0 },
+    { duration = "0s", rate = 100 },
+]"""
+
+
+def screen(text, threshold="", seed=1, rate=None):
+    Path("e.toml").write_text(f'expect.thresholds = ["{threshold}"]\n{text}' if threshold else text)
+    overrides = ["--set", f"workload.rate={rate}"] if rate else []
+    result = CliRunner().invoke(app, ["run", "--simulate", "--seed", str(seed), *overrides, "e.toml"])
+    return " ".join(result.output.split())
+
+
+def test_a_run_without_an_outage_says_so_before_it_gives_the_resolution():
+    assert re.search(r"downtime no outage seen \(resolution 0\.\d\d s\)", screen(SINGLE))
+
+
+def test_a_range_that_names_a_fault_has_the_bounds_of_that_outage():
+    crashes = 'faults = [{ kind = "crash", target = "n1", at = "1s", every = "2s", duration = "300ms" }]'
+    text = screen(f"{SINGLE.replace('3s', '12s')}workload.rate = 3\n{crashes}", seed=10)
+    assert float(re.search(r"to (\S+) s after crash on n1", text)[1]) < 1
+    assert re.search(r'at most 2\.\d\d s for "write"', text)
+
+
+def test_a_rare_kind_that_widens_the_bound_is_named_and_the_advised_threshold_passes():
+    text = screen(RARE_AUDITS, "downtime < 1s", seed=3)
+    assert 'Too few "audit" requests' in text
+    advised = re.search(r'add "(for \w+)" after the limit', text)[1]
+    assert "✓ PASS" in screen(RARE_AUDITS, f"downtime < 1s {advised}", seed=3)
+
+
+@pytest.mark.parametrize(
+    ("lines", "reason"),
+    [
+        (
+            'faults = [{ kind = "delay", to = "clients", amount = "600ms", at = "1s", duration = "1s" }]',
+            "Slow responses",
+        ),
+        (
+            PAUSED_LOAD,
+            "No request was",
+        ),
+    ],
+)
+def test_a_higher_rate_is_not_advised_where_it_would_not_help(lines, reason):
+    for rate in (30, 120):
+        text = screen(f"{SINGLE}{lines}", "downtime < 500ms", rate=rate)
+        assert "? UNKNOWN" in text
+        assert reason in text
+        assert "workload.rate =" not in text
