@@ -219,13 +219,20 @@ IN_CI = ("multi-paxos", "saga")
     [
         pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
         for name in catalogue().patterns
-        if name != "two-phase-commit"
+        if name not in ("two-phase-commit", "eventual")
     ],
 )
 def test_every_pattern_passes_on_five_regions_with_its_defaults(simulate, pattern):
     run = simulate(FIVE_REGIONS, overrides=[f'system.pattern="{pattern}"'])
 
     assert run.verdict == "pass", run.why
+
+
+@pytest.mark.conformance
+def test_last_writer_wins_loses_concurrent_writes_between_regions_and_fails_for_nothing_else(simulate):
+    checks = simulate(FIVE_REGIONS, overrides=['system.pattern="eventual"']).finished.verdict.checks
+
+    assert [name for name, check in checks.items() if check.result != "pass"] == ["durability"]
 
 
 @pytest.mark.conformance
