@@ -218,3 +218,8 @@ def test_a_side_without_a_quorum_stays_available_only_if_it_serves_each_kind(rea
     run = record(drawn("." * 10 + "R." * read_count) + isolated, quorum=None)
     run.fault(1000, 3000, "partition", groups=[["n1"], ["n2"]])
     assert times_ms(run)[1] == (2000 if is_down else 0)
+
+
+def test_the_gap_of_a_rare_kind_does_not_widen_the_bound_that_comparisons_use():
+    value = Measured("downtime", record(drawn("r....xRx........r"))).find()
+    assert (value.bound_f, value.upper_bound, value.own_upper_bound) == ("read", 1.602, 0.402)

@@ -117,6 +117,14 @@ class MeasuredValue(msgspec.Struct):
         return max(self.bounds, default=0)
 
     @property
+    def own_upper_bound(self) -> float:
+        """How long the very outage that gave this value may have been. Other gaps may raise `upper_bound` above it.
+
+        Comparisons use this one, because the gap of a rare kind of operation would hide a slower failover.
+        """
+        return float(self.extra.get("own_upper_bound", self.upper_bound))
+
+    @property
     def bound_f(self) -> str:
         """The kind of operation on which the upper bound rests, or "" if it rests on all that this value covers."""
         return str(self.extra.get("bound_f", ""))
