@@ -92,7 +92,7 @@ class Series:
         return [call.ended_ns - call.sent_ns for call in following] or [0]
 
 
-def pause_within(span: Span, demand: Demand, count: int = 1) -> Span | None:
+def pause_within(span: Span, demand: Demand, count: int) -> Span | None:
     """Return the first time within a span in which the load paused, as in a stage with a rate of 0.
 
     Of `count` random intervals, one exceeds n times their mean with a chance of about count * e ** -n. An interval that

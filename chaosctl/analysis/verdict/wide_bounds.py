@@ -85,7 +85,7 @@ def _what_no_rate_cures(
     """Return an explanation if a pause of the load or a slow response keeps one of these gaps above the limit."""
     for estimate in too_wide:
         proven_s = total_length_ns([estimate.at_least]) / NS_PER_S
-        if pause := pause_within(estimate.at_most, demand):
+        if pause := pause_within(estimate.at_most, demand, len(demand.calls)):
             start_ns, end_ns = pause
             if proven_s + (end_ns - start_ns) / NS_PER_S > limit_s:
                 why = f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s: {lasted}."

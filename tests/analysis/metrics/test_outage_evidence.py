@@ -128,11 +128,12 @@ def test_one_hang_shows_an_outage_in_a_closed_loop(latency_ms, hang_ms, nodes, e
     assert times_ms(record(requests, is_closed_loop=True, nodes=nodes)) == expected_ms
 
 
-def test_the_gap_covers_an_outage_that_makes_no_request_slow():
+def test_a_slow_system_can_have_an_outage_that_makes_no_request_slow():
     outage = Outage(1000, 1800, "hold")
     run = record(outage.hit(Load(rate=20, latency_ms=400, nodes=3).requests()), [outage.fault])
-    at_least_ms, _, at_most_ms = times_ms(run)
-    assert at_least_ms <= 800 <= at_most_ms
+    at_least_ms, estimate_ms, at_most_ms = times_ms(run)
+    assert 0 < at_least_ms <= 800 <= at_most_ms
+    assert estimate_ms == pytest.approx(800, abs=200)
 
 
 def test_a_backlog_after_a_pause_does_not_pass_for_a_slow_system():
