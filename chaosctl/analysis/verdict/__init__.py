@@ -14,6 +14,7 @@ Start reading at `decide`, which uses the other modules:
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
 - `machine`: whether a busy machine disturbed the run.
 - `margins`: how far that can have moved a metric.
+- `gravity`: which of the violations is the gravest.
 - `explanation`: the sentence that explains the verdict.
 - `advice`: what the user can change to turn an unknown result into a verdict.
 """
