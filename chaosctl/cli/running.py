@@ -15,6 +15,7 @@ from chaosctl.cli.progress import ProgressLine, showing_progress
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import origin_of_run
@@ -56,6 +57,18 @@ def run_one(
     if slowdown is not None:
         return run_on_processes(plan, results, watcher, slowdown)
     return run_slow_enough(plan, results, watcher, notify=partial(typer.echo, err=True))
+
+
+def with_proven_causes(plan: Plan, finish_simulation: Callable[[], SavedRun]) -> SavedRun:
+    """Finish a simulation, and find the causes if it has failed. Ctrl-C ends that search, and keeps the run."""
+    run = finish_simulation()
+    if run.interrupted:
+        return run
+    try:
+        prove_causes(plan, run.folder)
+    except KeyboardInterrupt:
+        return SavedRun(run.folder, ExitCode.INTERRUPTED, interrupted=True)
+    return run
 
 
 @contextmanager

@@ -15,8 +15,14 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.analysis.history.files.digests import writing
-from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, METRICS_FILE, VERDICT_FILE, write_json
+from chaosctl.analysis.history.files.digests import unlist, writing
+from chaosctl.analysis.history.files.folder import (
+    CONTROLS_FILE,
+    EXPERIMENT_FILE,
+    METRICS_FILE,
+    VERDICT_FILE,
+    write_json,
+)
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run, require_intact
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
@@ -39,6 +45,10 @@ def judge_again(folder: Path, overrides: Sequence[str], *, write: bool) -> Store
     run.recording.info = subject.with_expectations(run.recording.info)
     metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, subject.check_names, metrics)
+    if overrides:  # The control runs were judged by the limits in the file.
+        run = msgspec.structs.replace(run, controls=())
+    if overrides and write:
+        unlist(folder, CONTROLS_FILE)
     if write:
         with writing(folder, METRICS_FILE, VERDICT_FILE):
             write_json(folder / METRICS_FILE, metrics.as_json())

@@ -1,4 +1,4 @@
-"""The schema of verdict.json (`VerdictDocument`).
+"""The schema of verdict.json (`VerdictDocument`), and of controls.json (a list of `ControlRun`).
 
 `verdict/` fills it in, and reports read it back. Field names are keys of that file. `result` is the verdict of
 one check or threshold, and `why` is always a sentence for the user.
@@ -390,3 +390,15 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
         """
         has_suspicion = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
         return (has_suspicion or self.cause == SIMULATION_LIMIT) and self.exit_code == ExitCode.UNKNOWN
+
+
+class ControlRun(msgspec.Struct, frozen=True, kw_only=True):
+    """How the failed checks and thresholds of a simulation end if it is repeated without some of its faults."""
+
+    without: tuple[str, ...]
+    """The names of the faults that were left out."""
+    is_fault_free: bool
+    """Whether no fault was left."""
+    checks: dict[str, Verdict] = {}
+    thresholds: dict[int, Verdict] = {}
+    """By their position in `VerdictDocument.thresholds`."""

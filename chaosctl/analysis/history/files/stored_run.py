@@ -6,7 +6,7 @@ run is then no pass and must not be judged: see `require_intact`. Any other dama
 digests reveal it (`digests.py`).
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -16,9 +16,10 @@ import tomli
 from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.event_types.runner import RunnerEvent
 from chaosctl.analysis.history.files.digests import changed_files, read_digests, unlist
-from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.files.findings import ControlRun, VerdictDocument
 from chaosctl.analysis.history.files.folder import (
     BASELINE_FILE,
+    CONTROLS_FILE,
     DIGESTS_FILE,
     EVENTS_FILE,
     EXPERIMENT_FILE,
@@ -110,6 +111,8 @@ class StoredRun(msgspec.Struct, frozen=True):
     experiment: StoredExperiment = msgspec.field(default_factory=StoredExperiment)
     baseline: BaselineComparison | None = None
     """The comparison of this run with a baseline, or None if none was made."""
+    controls: Sequence[ControlRun] = ()
+    """The repetitions of a failed simulation without its faults, if any were made."""
 
     @property
     def unmet_baseline(self) -> BaselineComparison | None:
@@ -146,6 +149,7 @@ def read_run(folder: Path) -> StoredRun:
         metrics=metrics,
         experiment=_read_experiment(folder / EXPERIMENT_FILE),
         baseline=_read_listed(folder, BASELINE_FILE, BaselineComparison),
+        controls=_read_listed(folder, CONTROLS_FILE, list[ControlRun]) or (),
     )
 
 

@@ -1,0 +1,114 @@
+"""Proves the causes of a failed simulation: a cause is a fault without which the failure does not happen.
+
+A simulation is deterministic, so we repeat it with the same seed: first without any fault, and then without one fault
+at a time. These *control runs* stay in memory. Only their results are saved, in controls.json, so that a report is
+still a function of the run's folder (`reports/details/blame.py`).
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from chaosctl.analysis.history.files.digests import writing
+from chaosctl.analysis.history.files.findings import ControlRun, Verdict, VerdictDocument
+from chaosctl.analysis.history.files.folder import CONTROLS_FILE, FAULTS_FILE, write_json
+from chaosctl.analysis.history.files.log_files import read_rows
+from chaosctl.analysis.history.files.stored_run import read_results
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.metrics import measure
+from chaosctl.analysis.verdict.thresholds import judge_thresholds
+from chaosctl.experiment.fault_table import FaultTable, fault_names
+from chaosctl.experiment.model import Threshold
+from chaosctl.experiment.values import Range
+from chaosctl.faults.row import FaultRow
+from chaosctl.runner.plan import Plan, make_plan
+from chaosctl.runner.search_runs import simulate_once
+from chaosctl.support import progress
+from chaosctl.support.errors import ChaosctlError
+from chaosctl.support.units import NS_PER_S
+
+MAX_FAULTS = 6
+"""Each fault of the file costs one more simulation. A run with more faults is left to `chaosctl shrink`."""
+
+
+def prove_causes(plan: Plan, folder: Path) -> None:
+    """Make the control runs of the simulation of `plan` that is recorded in `folder`, and save their results there.
+
+    Do nothing if the run has not failed, or has no faults or too many. After a KeyboardInterrupt, nothing is saved.
+    """
+    verdict, _metrics = read_results(folder)
+    if verdict is None or verdict.verdict != Verdict.FAIL:
+        return
+    rows = list(read_rows(folder / FAULTS_FILE, FaultRow))
+    names = list(dict.fromkeys(row.name for row in rows if row.phase == "applied"))
+    if not 0 < len(names) <= MAX_FAULTS:
+        return
+
+    with progress.step("Finding the cause"):
+        controls = list(_control_runs(plan, verdict, rows, names))
+    with writing(folder, CONTROLS_FILE):
+        write_json(folder / CONTROLS_FILE, controls)
+
+
+def _control_runs(
+    plan: Plan, verdict: VerdictDocument, rows: list[FaultRow], names: Sequence[str]
+) -> Iterator[ControlRun]:
+    """Yield the run without any fault, and then those without one of `names`, if they can tell more."""
+    all_names = fault_names(plan.experiment.faults)
+    without_any = _control_run(plan, verdict, rows, all_names)
+    yield without_any
+    results = {*without_any.checks.values(), *without_any.thresholds.values()}
+    if len(all_names) > 1 and results != {Verdict.FAIL}:
+        for name in names:
+            yield _control_run(plan, verdict, rows, [name])
+
+
+def _control_run(plan: Plan, verdict: VerdictDocument, rows: list[FaultRow], without: Sequence[str]) -> ControlRun:
+    """Simulate a plan without some faults, and judge what has failed with them. `rows` are those of the failed run."""
+    failed = [name for name, check in verdict.checks.items() if check.result == Verdict.FAIL]
+    missed = [number for number, threshold in enumerate(verdict.thresholds) if threshold.result == Verdict.FAIL]
+    experiment = plan.experiment.with_timed_faults(_remaining_faults(plan.experiment.faults, without, rows))
+    is_fault_free = not experiment.faults
+    undecided = ControlRun(
+        without=tuple(without),
+        is_fault_free=is_fault_free,
+        checks=dict.fromkeys(failed, Verdict.UNKNOWN),
+        thresholds=dict.fromkeys(missed, Verdict.UNKNOWN),
+    )
+    try:
+        run = simulate_once(make_plan(experiment, plan.seed))
+    except ChaosctlError:  # Such as a bug in the user's code that only this run meets. It must not hide the verdict.
+        return undecided
+    if not run.recording.complete:
+        return undecided
+
+    # A check that does not apply to the control run, such as one about failovers, has not found the failure.
+    checks = {name: run.verdict.checks[name].result if name in run.verdict.checks else Verdict.PASS for name in failed}
+    thresholds = {number: _judge(experiment.expect.thresholds[number], run.recording, rows) for number in missed}
+    return ControlRun(without=tuple(without), is_fault_free=is_fault_free, checks=checks, thresholds=thresholds)
+
+
+def _remaining_faults(faults: Sequence[FaultTable], without: Collection[str], rows: list[FaultRow]) -> list[FaultTable]:
+    """Return the other faults, with the names that they had. One that followed a removed fault keeps its time."""
+    ended_s = {row.name: row.time / NS_PER_S for row in rows if row.phase == "healed"}
+    remaining = []
+    for name, fault in zip(fault_names(faults), faults, strict=True):
+        if name in without:
+            continue
+        if fault.after is None or fault.after not in without:
+            remaining.append(fault.model_copy(update={"name": name}))
+        elif fault.after in ended_s:
+            origin = Range(ended_s[fault.after], ended_s[fault.after])
+            at = origin.plus(fault.at) if fault.at else origin
+            remaining.append(fault.model_copy(update={"name": name, "after": None, "at": at}))
+    return remaining
+
+
+def _judge(threshold: Threshold, control: Recording, rows: list[FaultRow]) -> Verdict:
+    """Judge a threshold on a control run, in the same interval of time as in the failed run, which had these `rows`."""
+    if threshold.phase != "all" or threshold.side:
+        control = replace(control, faults=rows)  # The phases and the sides follow from the faults.
+    [judged] = judge_thresholds([threshold], measure(control, [threshold.metric]), control)
+    if judged.value is None:  # There is nothing to measure, such as the time of a failover that did not happen.
+        return Verdict.PASS
+    return judged.result
