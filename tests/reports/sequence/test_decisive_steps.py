@@ -17,7 +17,6 @@ BUGS = {
     "orders/sells-again": [r"n.>n. reserve", r"n.>n. reserve.*\(duplicate", "n. sells one", "n. sells one"],
     "orders/whole-stock": ["n. sells one, 0 left", "n. sells one, 0 left"],
     "raft-election/no-fence": LATE_WRITE,
-    "raft-election/half-quorum": [r"n.,n.>n2 vote yes.*\(not awaited"],
     "eventual/ties-by-arrival": [r"n3>n1 hand off.*\[1\S* n3", r"n1>n3 hand off.*\[1\S* n1"],
     "ring/no-fence": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n2>n1 gossip"],

@@ -96,14 +96,6 @@ FIGURES = {
         "n2,n3>n1 promise 2.n1, has accepted 3 in 1.n3",
         "n1>n2,n3 accept 2.n1, value 3",
     ],
-    "eventual/partition": [
-        "A partition",
-        "n3,n4,n5 stores key 0",
-        "n1,n2 stores key 0",
-        "The partition heals",
-        "n.>n1 hand off key/0",
-        "n1 stores key 0",
-    ],
     "txn-store/lost-update": [
         "client>n2 read key 0, append 1 to key 0",
         "client>n3 read key 0, append 2 to key 0",

@@ -32,8 +32,8 @@ class ExcerptLogs:
     def __init__(self, info: RunInfo, scope: ExcerptScope, entries: Sequence[Entry]) -> None:
         self._scope = scope
         self.entries = entries
-        self.leader_event_names = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
-        self.notable_event_names = self.leader_event_names.union(
+        leader_event_names = frozenset(filter(None, [info.leader_event, info.stepped_down_event]))
+        self.notable_event_names = leader_event_names.union(
             info.vocabulary.event_captions, info.vocabulary.milestones, [VARIABLES_CHANGED]
         )
 
