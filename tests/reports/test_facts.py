@@ -69,6 +69,8 @@ def check_every_line(folder):
             files.check_lost_writes(time, int(match[1]))
         elif match := re.match(r"(\S+) (?:is|was not) (?:added|removed): (?:the members are (.+))?", text):
             check_change_of_members(files, time, *match.groups())
+        elif match := re.match(r'(\S+) rejects the command "', text):
+            assert (time, match[1], "command_rejected") in [(r["time"], r["node"], r["event"]) for r in files.events]
         else:
             node = text.removesuffix(" discards writes and resyncs from another node")
             assert (time, node, "discarded") in [(row["time"], row["node"], row["event"]) for row in files.events]

@@ -10,6 +10,7 @@ A step that never came, as when a node is not restarted, has the time END_OF_TIM
 """
 
 from collections import defaultdict
+from collections.abc import Collection
 from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
@@ -17,7 +18,6 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases, fault_periods
 from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.spans import Span, subtract_spans
-from chaosctl.faults.row import FaultRow
 from chaosctl.support.units import END_OF_TIME
 
 
@@ -63,20 +63,28 @@ def nodes_down_at(recording: Recording, time_ns: int) -> set[str]:
 def released_nodes(recording: Recording) -> dict[int, tuple[str, ...]]:
     """Return the nodes that restart or resume at the end of each crash or pause, by its occurrence.
 
-    These are its targets, without those that another fault still keeps down or paused.
+    These are its targets, without those that another fault still keeps down or paused. A pause holds only a running
+    process, so it releases no node that was down at its start, or has crashed since.
     """
-    active: dict[int, FaultRow] = {}
+    down: dict[int, list[str]] = {}
+    paused: dict[int, list[str]] = {}
     released = {}
     for row in recording.faults:
-        if row.phase == "applied" and row.fault.stops_node_as:
-            active[row.occurrence] = row
-        elif row.phase == "healed" and (start := active.pop(row.occurrence, None)):
-            held: set[str] = set()
-            for other in active.values():
-                if other.fault.stops_node_as in (start.fault.stops_node_as, "down"):
-                    held.update(other.targets)
-            released[row.occurrence] = tuple(node for node in start.targets if node not in held)
+        if row.phase == "applied" and row.fault.stops_node_as == "down":
+            down[row.occurrence] = row.targets
+            paused = {number: _without(nodes, [row.targets]) for number, nodes in paused.items()}
+        elif row.phase == "applied" and row.fault.stops_node_as == "paused":
+            paused[row.occurrence] = _without(row.targets, down.values())
+        elif row.phase == "healed":
+            for holds in (down, paused):
+                if row.occurrence in holds:
+                    nodes = holds.pop(row.occurrence)
+                    released[row.occurrence] = tuple(_without(nodes, holds.values()))
     return released
+
+
+def _without(nodes: list[str], groups: Collection[list[str]]) -> list[str]:
+    return [node for node in nodes if not any(node in group for group in groups)]
 
 
 def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:

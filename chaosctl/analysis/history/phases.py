@@ -25,6 +25,7 @@ from chaosctl.analysis.history.quorums import quorum_at
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span, merge_spans
 from chaosctl.faults.row import FaultRow
+from chaosctl.support.units import END_OF_TIME
 
 PhaseName = Literal["all", "before", "faults", "after"]
 ALL: Final = "all"
@@ -47,6 +48,19 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     """Whether the fault had an effect, and was still active when the repair at the end of `duration` ended it."""
     touched: int = 0
     """How many messages or nodes it has affected; 0 if its end was not recorded."""
+    killed_ns: int = END_OF_TIME
+    """For a pause or a stall: when the last of its targets crashed, if that happened before it was over."""
+
+    @property
+    def was_killed(self) -> bool:
+        return self.killed_ns != END_OF_TIME
+
+    @property
+    def release_ns(self) -> int:
+        """When it really ended. A stall outlasts the repair, a pause may resume early, and a crash ends both."""
+        if self.row.stall_ns:
+            return min(self.start_ns + self.row.stall_ns, self.killed_ns)
+        return min(self.end_ns, self.row.resume_ns, self.killed_ns)
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -218,7 +232,26 @@ def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
             until_ns = max(row.time, healed_ns.get(row.occurrence, end_ns))
             is_cut_short = row.occurrence in cut_short
             periods.append(FaultPeriod(row, row.time, until_ns, is_cut_short, touched.get(row.occurrence, 0)))
-    return periods
+    return _with_kills(periods)
+
+
+def _with_kills(periods: list[FaultPeriod]) -> list[FaultPeriod]:
+    """Return these periods, each pause and stall with its `killed_ns`."""
+    result = list(periods)
+    survivors: dict[int, set[str]] = {}  # The targets of each active pause or stall, by its position.
+    for position, period in enumerate(periods):
+        if period.row.stall_ns or period.row.fault.stops_node_as == "paused":
+            survivors[position] = set(period.row.targets)
+        if not period.row.is_crash_start:
+            continue
+        for held, nodes in list(survivors.items()):
+            nodes.difference_update(period.row.targets)
+            if periods[held].release_ns <= period.start_ns:
+                del survivors[held]
+            elif not nodes:
+                result[held] = msgspec.structs.replace(periods[held], killed_ns=period.start_ns)
+                del survivors[held]
+    return result
 
 
 def end_of_run_ns(recording: Recording) -> int:

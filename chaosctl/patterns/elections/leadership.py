@@ -37,6 +37,15 @@ class BecameLeader(Event):
     cells = {"term": "{term}", "follows": ""}
 
 
+class CommandRejected(Event):
+    """A node has not obeyed an operator."""
+
+    command: str
+    why: str
+
+    caption = "rejects {command}"
+
+
 class SteppedDown(Event):
     """A leader knows that it leads no longer."""
 

@@ -53,7 +53,7 @@ from chaosctl.node.role import MessageT, Role
 from chaosctl.node.shapes import Countdown, Table, Value
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.client_cards import confirmed_writes
-from chaosctl.patterns.elections.leadership import BecameLeader, SteppedDown
+from chaosctl.patterns.elections.leadership import BecameLeader, CommandRejected, SteppedDown
 from chaosctl.patterns.elections.suspicion import ONLY_WITH_FIXED, Suspicion
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
@@ -358,7 +358,11 @@ class Server(Role["PrimaryBackupOptions"]):
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` lets the backup go on alone. It then refuses the old primary."""
-        if self.view == self.newest_view and self.view.backup == self.node_id:
+        if self.view != self.newest_view:
+            self.emit(CommandRejected(command=command, why="it has no copy of the current primary's data yet"))
+        elif self.view.backup != self.node_id:
+            self.emit(CommandRejected(command=command, why=f"it is not the backup of its view {self.view.number}"))
+        else:
             self.go_alone()
 
     def go_alone(self) -> None:

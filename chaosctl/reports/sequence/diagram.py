@@ -144,7 +144,13 @@ class Diagram:
         is_reaction = step.is_answer if isinstance(step, Arrow) else step.kind == "event"
         if not is_reaction or step.rank < StepRank.STEP:
             return set()
-        return {cause for cause in self._causes_by_position.get(position, ()) if isinstance(joined[cause], Arrow)}
+        handled = self._arrows_behind(position)
+        answers = [cause for cause in handled if isinstance(arrow := joined[cause], Arrow) and arrow.is_answer]
+        return handled.union(*map(self._arrows_behind, answers))
+
+    def _arrows_behind(self, position: int) -> set[int]:
+        causes = self._causes_by_position.get(position, ())
+        return {cause for cause in causes if isinstance(self._joined_steps[cause], Arrow)}
 
     def _rows_at(self, kept: set[int]) -> list[DiagramRow]:
         """Return the rows of these positions, and a mark for each fold."""

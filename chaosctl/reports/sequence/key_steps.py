@@ -12,7 +12,7 @@ from chaosctl.analysis.history.recording import Recording, RunInfo
 from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, Step
-from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, TracedMessage, work_id
+from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Thread, TracedMessage, work_id
 from chaosctl.reports.sequence.words import words_for
 
 
@@ -26,20 +26,21 @@ def key_steps_of(recording: Recording, excerpt: Excerpt) -> Iterator[Step]:
         if not isinstance(action, Action) or action not in told:
             continue
         text = _explanation(info, action)
+        note = Note(time_ns=action.row.time, text=text, transaction=work_id(info, action.fields))
         if isinstance(action, Emitted):
-            yield Note(time_ns=action.row.time, lifelines=(action.row.node,), text=text, topic=action.row.event)
+            yield replace(note, lifelines=(action.row.node,), topic=action.row.event)
         elif action.receiver in info.nodes:
             drawn = arrows.of_arrival(entry) if isinstance(entry, Delivered) else arrows.of_departure(action)
             yield from (replace(arrow, label=text) for arrow in drawn)
         elif entry is action and not action.lost_because:
-            yield Note(time_ns=action.row.time, lifelines=(action.sender,), text=text, topic=action.row.type)
+            yield replace(note, lifelines=(action.sender,), topic=action.row.type)
 
 
 def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
     """Return the actions of the excerpt that the pattern explains.
 
-    If they belong to transactions, we keep only the most relevant transaction, and the actions without a thread. A
-    reader would mistake the mixed steps of two transactions for one transaction.
+    If they belong to transactions, we keep only the most relevant transaction, and the background that names no other.
+    A reader would mistake the mixed steps of two transactions for one transaction.
     """
     explained = []
     for entry in excerpt.logs.entries:
@@ -49,8 +50,16 @@ def _told_actions(info: RunInfo, excerpt: Excerpt) -> set[Action]:
     transactions = {action.thread for action in explained if work_id(info, action.fields)}
     for candidate in _by_relevance(info, excerpt, explained):
         if candidate.thread in transactions:
-            return {action for action in explained if action.thread in (None, candidate.thread)}
+            return _of_thread(info, explained, candidate.thread)
     return set(explained)
+
+
+def _of_thread(info: RunInfo, actions: list[Action], thread: Thread) -> set[Action]:
+    """Return the actions of a thread, and those of the background that name no other transaction than it does."""
+    own = {action for action in actions if action.thread == thread}
+    own_ids = {work_id(info, action.fields) for action in own}
+    background = [action for action in actions if action.thread is None]
+    return own.union(action for action in background if work_id(info, action.fields) in ("", *own_ids))
 
 
 def _by_relevance(info: RunInfo, excerpt: Excerpt, explained: list[Action]) -> Iterator[Action]:

@@ -12,6 +12,8 @@ whether it keeps its row if room is short.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.history.downtimes import own_exits, released_nodes
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
@@ -51,6 +53,8 @@ class Notes:
         fault = self._faults.get(row.occurrence)
         if fault is None or row.phase not in ("applied", "healed"):
             return
+        if row.phase == "healed" and fault.row.stall_ns:
+            row = replace(row, time=fault.release_ns, is_cut_short=False)
         # The faults that the excerpt is about are shown even if they began before it, and others only within it.
         until_ns = max(excerpt.scope.end_ns, excerpt.scope.evidence.last_ns)
         is_of_excerpt = fault in excerpt.scope.faults and row.time <= until_ns
@@ -115,6 +119,8 @@ class Notes:
         return Note(time_ns=row.time, text=describe_fault(row, self._info.nodes), kind="fault", rank=rank)
 
     def _end_note(self, row: FaultRow, fault: FaultPeriod, rank: StepRank) -> Note | None:
+        if fault.was_killed:
+            return None
         by_whom = self._by_chaosctl if row.is_cut_short else ""
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):

@@ -8,20 +8,23 @@ If a partition cuts the nodes in two, its second group is the *far side*. It sta
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import takewhile
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.event_types.runner import Started
 from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_steps
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import Operation
+from chaosctl.analysis.history.records import EventRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
+from chaosctl.node.messages import RUNNER
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiagram
@@ -34,7 +37,7 @@ from chaosctl.reports.sequence.priorities import DrawnStep, Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
-from chaosctl.reports.sequence.threads import Delivered, Emitted, Entry, TracedMessage
+from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
 
@@ -128,7 +131,8 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
     partition = excerpt.scope.partition
     far_side = partition.row.groups[1] if partition else ()
 
-    drawn = sorted(_steps_of(recording, excerpt, far_side), key=_drawing_order)
+    restarts = {(event.node, event.row.time): event.row for event in excerpt.logs.events if _is_restart(event.row)}
+    drawn = sorted(_steps_of(recording, excerpt, far_side), key=partial(_drawing_order, restarts))
     steps = [step for _, step in drawn]
     priorities = Priorities(recording, excerpt, drawn)
     lifelines = _lifelines(recording, steps, far_side)
@@ -215,18 +219,33 @@ def _steps_of_operations(recording: Recording, excerpt: Excerpt, arrows: Arrows)
     return steps
 
 
-def _drawing_order(drawn: DrawnStep) -> tuple[int, int]:
+def _is_restart(row: EventRow) -> bool:
+    return row.role == RUNNER and row.event == Started.event_name() and bool(row.fields.get("incarnation"))
+
+
+def _drawing_order(restarts: Mapping[tuple[str, int], EventRow], drawn: DrawnStep) -> tuple[int, int]:
     """Return a sort key that orders steps by time, and puts causes before their effects within one instant.
 
-    First come the steps of the nodes, then a fault that those steps triggered, and then the operations whose
-    connections the fault broke.
+    First come the steps of the nodes, then a fault that those steps triggered, then the operations whose connections
+    the fault broke, and last what a node does after a restart. `restarts` has those by their node and time.
     """
     entry, step = drawn
+    if isinstance(entry, Action) and _follows(entry, restarts.get((entry.node, step.time_ns))):
+        return step.time_ns, 3
     if isinstance(entry, Operation) and "connection-broken" in (entry.error or ()):
         return step.time_ns, 2
     if isinstance(entry, FaultRow) and entry.trigger:
         return step.time_ns, 1
     return step.time_ns, 0
+
+
+def _follows(action: Action, restart: EventRow | None) -> bool:
+    """Return whether the new process has done this, because the old one may have crashed in the same instant."""
+    if restart is None:
+        return False
+    if isinstance(action, TracedMessage):
+        return action.row.id > restart.after_message
+    return action.row.incarnation == Started.from_row(restart).incarnation
 
 
 # Lifelines.

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from operator import itemgetter
 from typing import Literal
 
 from chaosctl.support.units import NS_PER_MS
@@ -141,7 +142,7 @@ def condense(steps: Iterable[Step]) -> list[Step]:
 def join(steps: Iterable[Step]) -> list[Step]:
     """Put the steps in order, and join equal ones of several nodes."""
     rows: list[Step] = []
-    for step in sorted(steps, key=_causal_order):
+    for step in _in_causal_order(steps):
         _add_step(rows, step)
     return rows
 
@@ -151,11 +152,24 @@ def changes_situation(step: Step) -> bool:
     return isinstance(step, Note) and step.kind != "event"
 
 
-def _causal_order(step: Step) -> tuple[int, bool]:
-    # The logs put faults last in their instant. But nodes react to a restart or to an operator only afterwards.
-    # An operator's command is among the faults without a lifeline.
-    is_cause = isinstance(step, Note) and (step.kind == "recovery" or (step.kind == "fault" and not step.lifelines))
-    return step.time_ns, not is_cause
+def _in_causal_order(steps: Iterable[Step]) -> list[Step]:
+    """Sort steps by time.
+
+    The logs put faults last in their instant. But nodes react to a restart or to an operator only afterwards, so these
+    come first, unless the node has only crashed in that instant.
+    """
+    stops: set[tuple[int, str]] = set()
+    keyed = []
+    for step in steps:
+        instants = {(step.time_ns, name) for name in step.lifelines}
+        is_cause = False
+        if isinstance(step, Note) and step.kind == "recovery":
+            is_cause = stops.isdisjoint(instants)
+        elif isinstance(step, Note) and step.kind in ("fault", "pause"):
+            stops |= instants
+            is_cause = not step.lifelines  # An operator's command is among the faults without a lifeline.
+        keyed.append(((step.time_ns, not is_cause), step))
+    return [step for _, step in sorted(keyed, key=itemgetter(0))]
 
 
 def _add_step(rows: list[Step], step: Step) -> None:

@@ -26,6 +26,7 @@ from chaosctl.support.units import NS_PER_MS
 MAX_VALUE_CHARS = 28
 MAX_ITEMS = 4
 MAX_DEPTH = 3
+MAX_DECIMALS = 3  # Reports show times in seconds with as many.
 
 MAX_DEFAULT_FIELDS = 2
 """How many fields we show of a message or an event that has no caption."""
@@ -76,7 +77,7 @@ def _default_words(name: str, fields: Mapping[str, Any]) -> str:
             continue
         if text := _value_text(value):
             repeats_name = key == name.removesuffix("_ok")
-            clauses.append(text if repeats_name else f"{key} {text}")
+            clauses.append(text if repeats_name else f"{key.replace('_', ' ')} {text}")
     return printable(", ".join([name.replace("_", " "), *clauses[:MAX_DEFAULT_FIELDS]]))
 
 
@@ -229,6 +230,8 @@ def _value_text(value: Any, depth: int = 0) -> str:
         case list():
             items = [_value_text(item, depth + 1) or "?" for item in value]
             return f"[{_whole_items(items)}]" if items else ""
+        case float():
+            text = str(round(value, MAX_DECIMALS))
         case _:
             text = str(value)
     return printable(text, MAX_VALUE_CHARS)

@@ -86,6 +86,8 @@ def _faults_cut_short(recording: Recording) -> Iterator[str]:
     cut_short = []
     for period in Phases.of(recording).faults:
         fault = period.row.fault
+        if period.row.stall_ns:  # The task stalls for its whole time anyway.
+            continue
         if period.is_cut_short and (fault.length() or fault.ends_at()):
             cut_short.append(period)
     if cut_short:

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
+from chaosctl.analysis.history.event_types.consensus import CommandRejected
+from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.handovers import failed_handovers
@@ -69,6 +71,7 @@ def reasons_of(run: StoredRun, *, names_checks: bool = True) -> Iterator[str]:
     # Below a finding, it would seem to explain the damage.
     if not any(anomaly.check for anomaly in found_anomalies(run)):
         yield from why_no_failover(run.recording)
+    yield from _rejected_commands(run.recording)
     if not failed:  # They would distract from the incident of a failed check, and the list of facts has them too.
         yield from _failed_handovers(run.recording)
     yield from likely_causes(run)
@@ -146,6 +149,14 @@ def _missing_failures(verdict: VerdictDocument, not_failed: list[str]) -> Iterat
     elif verdict.verdict == "fail" and not_failed:
         name = not_failed[0]
         yield f"{name} should have failed too: {verdict.checks[name].why}"
+
+
+def _rejected_commands(recording: Recording) -> Iterator[str]:
+    rejections = events_of(recording, CommandRejected)
+    for event in rejections[:MAX_REASONS]:
+        yield f'{event.node} rejected the command "{event.command}" at {time_text(event.time)}, because {event.why}.'
+    if more := len(rejections[MAX_REASONS:]):
+        yield f"Nodes rejected {more} more {plural(more, 'command')}."
 
 
 def _failed_handovers(recording: Recording) -> Iterator[str]:

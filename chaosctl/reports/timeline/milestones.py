@@ -29,6 +29,7 @@ class Milestone(NamedTuple):
     nodes: tuple[str, ...]
     name: str = ""
     """The name of the event. It is empty for the choice of a value in Paxos, which is derived from a quorum."""
+    transaction: str = ""
 
 
 @cached_per_recording
@@ -68,4 +69,6 @@ def _first_events(recording: Recording) -> Iterator[Milestone]:
             remarks.append(f"first of {len(events)} times")
         if remarks:
             text += f" ({', '.join(remarks)})"
-        yield Milestone(first.time, text, events=(first.id,), nodes=(first.node,), name=name)
+        yield Milestone(
+            first.time, text, events=(first.id,), nodes=(first.node,), name=name, transaction=transaction_or_task
+        )

@@ -81,9 +81,18 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
 
     told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
     facts = [fact for fact in all_facts if fact.event_name not in told_events]
+    facts = [fact for fact in facts if not _interrupts(fact, whole.key_steps)]
     steps = [*whole.key_steps, *(_as_note(fact, names) for fact in facts)]
     diagram = replace(whole, lifelines=lifelines, steps=steps, wall=wall)
     return Outline(diagram, list(_lines(diagram, facts)))
+
+
+def _interrupts(fact: Fact, key_steps: Sequence[Step]) -> bool:
+    """Return whether a fact about another transaction would stand between the steps of the one that is told."""
+    told = [step for step in key_steps if step.transaction]
+    if not fact.transaction or any(step.transaction == fact.transaction for step in told):
+        return False
+    return bool(told) and told[0].time_ns <= fact.time_ns <= told[-1].time_ns
 
 
 def _as_note(fact: Fact, lifelines: set[str]) -> Note:

@@ -129,7 +129,7 @@ def time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
         return ""  # The fault was active while it waited for its messages. That does not say when it hit them.
 
     start = time_text(fault.start_ns)
-    end_ns = min(fault.end_ns, fault.row.resume_ns)
+    end_ns = fault.release_ns
     end = time_text(end_ns)
     if fault.row.fault.is_told_as_event or start == end:
         return f" at {start}"

@@ -175,6 +175,13 @@ class ChangeStalled(RecordedEvent):
 # Elections.
 
 
+class CommandRejected(RecordedEvent):
+    """Why a node has not obeyed an operator."""
+
+    command: str
+    why: str
+
+
 class TermEvent(RecordedEvent):
     """A node acted in a term. Epochs and the fencing tokens of leases count as terms."""
 

@@ -48,6 +48,7 @@ from chaosctl.patterns.composite.leader_workers.protocol import (
     View,
 )
 from chaosctl.patterns.composite.leader_workers.table import CopyVersion, TaskTable
+from chaosctl.patterns.elections.leadership import CommandRejected
 from chaosctl.patterns.elections.suspicion import Suspicion
 
 LOADED_TASKS_PER_S = 10_000
@@ -194,7 +195,9 @@ class Supervisor(Role[LeaderWorkersOptions]):
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey an operator: `promote` makes a standby lead."""
-        if self.options.standby != "none":
+        if self.options.standby == "none":
+            self.emit(CommandRejected(command=command, why='the option standby is "none"'))
+        else:
             self.is_ordered = self.leader_term is None
 
     async def ask_to_lead(self, reason: Reason) -> None:
