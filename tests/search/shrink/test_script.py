@@ -1,15 +1,12 @@
-"""A shrunk experiment has the operations that its failure needs, and a diagram draws those that the evidence names."""
+"""A shrunk experiment has the operations that its failure needs."""
 
 from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.shrink import Budget, shrink
 from chaosctl.search.shrink.single_messages import record, with_single_messages
 from tests.conftest import plan_of
-from tests.reports.sequence.rows import rows_as_text
 
 SELFISH = """
 from chaosctl import Message, Pattern, Role
@@ -61,13 +58,6 @@ def test_operations_of_the_grace_period_become_a_script():
     result = shrink(plan_that_fails_at(request=5).experiment, 1, Budget())
     assert len(result.experiment.workload.script) == 8  # The fifth request of each node is its final read.
     assert result.lowered["workload.rate"] == ("100.0", "a script")
-
-
-@pytest.mark.parametrize("later_request", [2, 8])
-def test_diagram_draws_the_commands_that_other_requests_have_applied(tmp_path, later_request):
-    rows = rows_as_text(read_run(run_in_simulation(plan_that_fails_at(later_request), tmp_path).folder))
-    assert "n1>n2 propose, owner n1, number 1" in rows
-    assert "n2>n1 propose, owner n2, number 1" in rows
 
 
 LAG = """
