@@ -22,6 +22,7 @@ from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.experiment import library
 from chaosctl.reports.html import page
+from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.result import RunResult
 from chaosctl.runner.run import run_in_simulation
@@ -103,7 +104,9 @@ def report_of(experiment: str) -> tuple[RunResult, str]:
     results = Path("results")
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         run = run_in_simulation(plan, results)
-        return run, page.render(read_run(find_runs([plan.experiment.name], results)[0]))
+        folder_of_run = find_runs([plan.experiment.name], results)[0]
+        prove_causes(plan, folder_of_run)
+        return run, page.render(read_run(folder_of_run))
 
 
 def comparison_of(experiments: list[str]) -> str:

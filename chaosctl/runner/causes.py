@@ -7,6 +7,7 @@ still a function of the run's folder (`reports/details/blame.py`).
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from chaosctl.analysis.history.files.digests import writing
@@ -57,7 +58,7 @@ def _control_runs(
     all_names = fault_names(plan.experiment.faults)
     without_any = _control_run(plan, verdict, rows, all_names)
     yield without_any
-    results = {*without_any.checks.values(), *without_any.thresholds.values()}
+    results = {*without_any.checks.values(), without_any.threshold} - {None}
     if len(all_names) > 1 and results != {Verdict.FAIL}:
         for name in names:
             yield _control_run(plan, verdict, rows, [name])
@@ -66,26 +67,22 @@ def _control_runs(
 def _control_run(plan: Plan, verdict: VerdictDocument, rows: list[FaultRow], without: Sequence[str]) -> ControlRun:
     """Simulate a plan without some faults, and judge what has failed with them. `rows` are those of the failed run."""
     failed = [name for name, check in verdict.checks.items() if check.result == Verdict.FAIL]
-    missed = [number for number, threshold in enumerate(verdict.thresholds) if threshold.result == Verdict.FAIL]
     experiment = plan.experiment.with_timed_faults(_remaining_faults(plan.experiment.faults, without, rows))
-    is_fault_free = not experiment.faults
-    undecided = ControlRun(
-        without=tuple(without),
-        is_fault_free=is_fault_free,
-        checks=dict.fromkeys(failed, Verdict.UNKNOWN),
-        thresholds=dict.fromkeys(missed, Verdict.UNKNOWN),
-    )
+    control = partial(ControlRun, without=tuple(without), is_fault_free=not experiment.faults)
     try:
         run = simulate_once(make_plan(experiment, plan.seed))
     except ChaosctlError:  # Such as a bug in the user's code that only this run meets. It must not hide the verdict.
-        return undecided
+        return control()
     if not run.recording.complete:
-        return undecided
+        return control()
 
+    if not failed:
+        results = [threshold.result for threshold in verdict.thresholds]
+        missed = experiment.expect.thresholds[results.index(Verdict.FAIL)]
+        return control(threshold=_judge(missed, run.recording, rows))
     # A check that does not apply to the control run, such as one about failovers, has not found the failure.
-    checks = {name: run.verdict.checks[name].result if name in run.verdict.checks else Verdict.PASS for name in failed}
-    thresholds = {number: _judge(experiment.expect.thresholds[number], run.recording, rows) for number in missed}
-    return ControlRun(without=tuple(without), is_fault_free=is_fault_free, checks=checks, thresholds=thresholds)
+    checks = run.verdict.checks
+    return control(checks={name: checks[name].result if name in checks else Verdict.PASS for name in failed})
 
 
 def _remaining_faults(faults: Sequence[FaultTable], without: Collection[str], rows: list[FaultRow]) -> list[FaultTable]:

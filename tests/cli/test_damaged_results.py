@@ -58,7 +58,7 @@ def test_a_run_that_passed_does_not_pass_with_a_file_that_is_cut_foreign_or_lost
 def test_the_digests_are_those_of_sha256sum_and_hold_in_a_copy():
     copy = shutil.copytree(record(), Path("download"))
     digests = json.loads((copy / "digests.json").read_text())
-    names = set(FILES) - {"digests.json"}
+    names = {*FILES, "controls.json"} - {"digests.json"}
     assert digests == {name: hashlib.sha256((copy / name).read_bytes()).hexdigest() for name in names}
     assert "differs" not in stdout_of(f"check {copy}", ExitCode.REGRESSED)
 

@@ -15,6 +15,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.running import run_one
+from chaosctl.runner.causes import prove_causes
 from tests.conftest import plan_of, text_of
 from tests.logs import renew_digests
 
@@ -85,6 +86,20 @@ def simulated(tmp_path_factory):
         return run_one(plan_of(text_of(experiment)), tmp_path_factory.mktemp("simulated"), simulate=True).folder
 
     return lambda experiment: read_run(folder_of(experiment))
+
+
+@pytest.fixture(scope="session")
+def proven(tmp_path_factory):
+    """Return a function like that of `simulated`, which also makes the control runs that prove a failure's causes."""
+
+    @cache
+    def folder_of(experiment: str, *overrides: str):
+        plan = plan_of(text_of(experiment), overrides=overrides)
+        folder = run_one(plan, tmp_path_factory.mktemp("proven"), simulate=True).folder
+        prove_causes(plan, folder)
+        return folder
+
+    return lambda experiment, *overrides: read_run(folder_of(experiment, *overrides))
 
 
 @pytest.fixture(scope="session")

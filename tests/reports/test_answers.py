@@ -109,7 +109,7 @@ def test_a_threshold_on_lost_writes_names_the_fault_that_lost_them():
 
 
 @pytest.mark.parametrize(("f", "is_fault_blamed"), [("read", True), ("write", False)])
-def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_missed_it_before(f, is_fault_blamed):
+def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_miss_it_anyway(f, is_fault_blamed):
     """Nine in ten operations are reads, so only the writes never reach the throughput."""
     text = screen(
         f"""
@@ -120,4 +120,5 @@ def test_a_fault_is_blamed_unless_the_operations_of_the_threshold_missed_it_befo
         """,
         exit_code=1,
     )
-    assert ("not be attributed to a fault" not in text) == is_fault_blamed
+    assert (", so throughput" in text) == is_fault_blamed
+    assert ("also fails without any fault" in " ".join(text.split())) != is_fault_blamed

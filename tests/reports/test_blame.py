@@ -1,45 +1,34 @@
-"""A report names every fault that a failure needs, and calls no other one its cause.
+"""A report calls a fault the cause of a simulated failure only if the failure does not happen without it."""
 
-The truth comes from outside the report: we run the experiment again without the fault.
-"""
-
-import re
+import json
 import tomllib
+from unittest.mock import Mock
 
 import pytest
+from typer.testing import CliRunner
 
 from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.cli.running import run_one
+from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.summary.summary import summary_of
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.support.errors import BadInput, ExitCode
 from tests.conftest import EXPERIMENTS, plan_of, text_of
 
-REAL_SERVER = re.compile('= "(redis|postgresql|mariadb)"')  # Such an experiment cannot be simulated.
-FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS if not REAL_SERVER.search(text_of(name))}
-FAILURES = [name for name, file in FILES.items() if file.get("faults") and file.get("expect", {}).get("violates")]
+FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS}
+BROKEN = [name for name, file in FILES.items() if file.get("system", {}).get("broken")]
+
+HARMLESS = {"name": "harmless", "kind": "pause", "target": "n3", "at": "0ms", "duration": "2ms"}
 
 
-@pytest.fixture
-def run_with(tmp_path):
-    """Return a function that simulates an experiment with other faults."""
-
-    def simulate(name, faults):
-        plan = plan_of(text_of(name), overrides=[f"faults={toml_text(faults)}", "expect.thresholds=[]"])
-        return read_run(run_one(plan, tmp_path, simulate=True).folder)
-
-    return simulate
+def faults_of(name):
+    return FILES[name].get("faults", [])
 
 
-def damage_of(run):
-    """Return the kinds of damage without their amounts, or the first failed check if no data is damaged."""
-    kinds = {
-        (anomaly.damage.unit, anomaly.damage.effect)
-        for anomaly in found_anomalies(run)
-        if anomaly.check and anomaly.damage
-    }
-    return kinds or set(list(failed_checks(run))[:1])
+def with_faults(*faults):
+    return f"faults={toml_text(list(faults))}"
 
 
 def names(faults):
@@ -47,50 +36,90 @@ def names(faults):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", FAILURES)
-def test_each_needed_fault_is_shown_and_no_other_is_called_the_cause(simulated, run_with, name):
-    run = simulated(name)
-    blame = blame_of(run)
-    faults = FILES[name]["faults"]
-
-    def is_damaged_with(some_faults):
-        rerun = run_with(name, some_faults)
-        return damage_of(run) <= damage_of(rerun).union(failed_checks(rerun))
-
-    for table, fault in zip(faults, plan_of(text_of(name)).experiment.faults, strict=True):
-        others = [each for each in faults if each is not table]
-        if any(each.row.fault == fault for each in blame.causes):
-            is_needed = not is_damaged_with(others)
-            assert is_needed or (is_damaged_with([table]) and not is_damaged_with([])), f"{table} is not the cause"
-        elif any(each.row.fault == fault for each in blame.earlier):
-            assert table.get("name", "") in summary_of(run).fault.text
-            assert others or is_damaged_with([]), "the only fault is needed, so it should be called the cause"
-        else:
-            assert is_damaged_with(others), f"{table} is needed, but not shown"
+@pytest.mark.parametrize("name", BROKEN)
+def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, name):
+    run = proven(name, with_faults(*faults_of(name), HARMLESS | {"target": "n1"}))
+    if "harmless" in names(blame_of(run).causes):
+        without = run_in_simulation(plan_of(text_of(name)), None)
+        assert next(iter(failed_checks(run))) not in without.verdict.violated
 
 
-@pytest.mark.thorough
+def test_only_the_needed_fault_is_followed_by_so(proven):
+    summary = summary_of(proven("outbox/no-dedup", with_faults(HARMLESS, *faults_of("outbox/no-dedup"))))
+    assert summary.sentence == "n2 crashed before sending delivered, so n1 retried, and 1 transfer was applied twice."
+    assert summary.fault.note == "not needed: the failure also happens without it"
+
+
+def test_a_failure_that_needs_no_fault_says_so(proven):
+    summary = summary_of(proven("paxos/own-value", with_faults(HARMLESS)))
+    assert summary.sentence == "2 values were chosen for slot 0, and the run also fails without any fault."
+    assert not summary.shrink_command
+
+
+def test_each_of_several_needed_faults_is_a_cause(proven):
+    """Nothing that n1 sends to n3 matters to the bug, but the messages in the other direction do."""
+    blame = blame_of(proven("paxos/accept-any"))
+    assert names(blame.causes) == ["n1-and-n3-do-not-hear-each-other", "the-accept-of-n1-is-late"]
+
+
+def test_faults_of_which_either_is_enough_are_followed_by_then(proven):
+    [loss] = faults_of("quorum-register/local-timestamp")
+    run = proven("quorum-register/local-timestamp", with_faults(loss, loss | {"name": "again"}))
+    assert not blame_of(run).causes
+    assert " so " not in summary_of(run).sentence
+
+
+def test_a_fault_does_not_become_the_cause_because_the_needed_one_follows_it(proven):
+    [crash] = faults_of("outbox/no-dedup")
+    run = proven("outbox/no-dedup", with_faults(HARMLESS, crash | {"after": "harmless"}))
+    assert names(blame_of(run).causes) == ["crash"]
+
+
+def test_a_fault_after_the_damage_is_not_named(simulated):
+    late = '\n[[faults]]\nkind = "pause"\ntarget = "n3"\nat = "900ms"\nduration = "2ms"\n'
+    run = simulated(text_of("outbox/no-dedup") + late)
+    assert "paused" not in summary_of(run).fault.text
+
+
+def test_without_control_runs_a_failure_has_no_cause_and_offers_to_shrink(proven):
+    pauses = [HARMLESS | {"name": f"pause-{number}", "at": f"{3 * number}ms"} for number in range(6)]
+    run = proven("outbox/no-dedup", with_faults(*pauses, *faults_of("outbox/no-dedup")), "expect={}")
+    assert not run.controls
+    assert " so " not in summary_of(run).sentence
+    assert summary_of(run).shrink_command.startswith("chaosctl shrink --seed ")
+
+
+SLOW = """
+name = "slow"
+duration = "600ms"
+grace = "100ms"
+seed = 1
+system = { pattern = "single", nodes = 1 }
+workload.rate = 50
+faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "200ms", duration = "200ms" }]
+"""
+
+
 @pytest.mark.parametrize(
-    ("name", "causes", "earlier"),
-    [
-        ("outbox/no-dedup", ["crash"], []),
-        ("outbox/no-compensation", [], ["crash"]),  # The bug keeps the money of any rejected transfer.
-        ("paxos/learner-any", [], ["loss"]),  # The node learns before any message could have arrived.
-        ("paxos/promise-unsynced", [], ["loss", "loss", "delay", "delay", "crash"]),
-    ],
+    ("limit", "words"), [("15ms", ", so latency-p50 "), ("0.1ms", ", and the run also fails without any fault.")]
 )
-def test_only_a_fault_to_which_the_evidence_leads_is_the_cause(simulated, name, causes, earlier):
-    run = simulated(name)
-    assert [[fault.row.kind for fault in faults] for faults in blame_of(run)] == [causes, earlier]
-    assert ("not proven" in summary_of(run).fault.text) == bool(earlier)
+def test_a_missed_threshold_is_compared_in_the_same_interval_without_the_fault(proven, limit, words):
+    run = proven(SLOW, f'expect.thresholds=["latency-p50 <= {limit} during faults"]')
+    assert words in summary_of(run).sentence
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("harmless", [{"kind": "pause", "target": "n2"}, {"kind": "delay", "amount": "1ms"}])
-def test_a_harmless_fault_between_a_write_and_its_stale_read_is_not_the_cause(run_with, harmless):
-    """The lost messages that the bug needs come long before the write."""
-    name = "quorum-register/local-timestamp"
-    needed = FILES[name]["faults"][0] | {"name": "needed"}
-    blame = blame_of(run_with(name, [needed, harmless | {"name": "harmless", "at": "900ms", "duration": "200ms"}]))
-    assert "harmless" not in names(blame.causes)
-    assert "needed" in names(blame.causes + blame.earlier)
+def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
+    CliRunner().invoke(app, ["run", "--simulate", "-q", "outbox/no-dedup"])
+    folder = (tmp_path / "results/outbox-no-dedup/latest").resolve()
+    assert names(blame_of(read_run(folder)).causes) == ["crash"]
+
+    (folder / "controls.json").write_text(json.dumps([]))
+    with pytest.raises(BadInput, match=r"controls\.json"):
+        read_run(folder)
+
+
+def test_ctrl_c_during_a_control_run_keeps_the_failure_without_a_cause(monkeypatch):
+    monkeypatch.setattr("chaosctl.runner.causes.simulate_once", Mock(side_effect=KeyboardInterrupt))
+    result = CliRunner().invoke(app, ["run", "--simulate", "outbox/no-dedup"])
+    assert result.exit_code == ExitCode.INTERRUPTED
+    assert "cause not proven" in " ".join(result.stdout.split())

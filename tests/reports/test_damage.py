@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports.details.anomalies import data_comparison, found_anomalies
+from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.summary.incidents import data_comparison
 from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, text_of
 from tests.reports.recount import Recount

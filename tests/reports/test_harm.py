@@ -348,4 +348,4 @@ def test_a_stale_read_does_not_date_a_loss(judged, later):
 def test_a_loss_that_no_read_can_date_has_candidates(judged):
     run = judged(with_faults(history(service(), "100 n1 w1; 200 n2 r1; end n1 r; end n2 r")))
     assert answers(run)[-1] == ["split", "crash-all"]
-    assert summary_of(run).fault.note == "preceded the failure; cause not proven"
+    assert summary_of(run).fault.note == "cause not proven"

@@ -24,6 +24,7 @@ from chaosctl.analysis.history.files.findings import (
     Rank,
     Verdict,
 )
+from chaosctl.analysis.verdict.gravity import by_gravity
 
 __all__ = [
     "Anomaly",
@@ -91,7 +92,7 @@ def most_severe(results: Iterable[CheckResult | None]) -> CheckResult | None:
 
 
 def in_report_order(checks: Mapping[str, CheckResult], expected_to_fail: Sequence[str]) -> list[str]:
-    """Return the names of the checks: first those that are expected to fail, then suspected ones, then by `Rank`.
+    """Return the names of the checks: the failed ones by gravity, then those expected to fail, then suspected ones.
 
     A suspected check found something that may be a bug, in a run that was too short or too disturbed to prove it.
     """
@@ -99,4 +100,5 @@ def in_report_order(checks: Mapping[str, CheckResult], expected_to_fail: Sequenc
     def report_order(name: str) -> tuple[bool, bool, Rank]:
         return name not in expected_to_fail, not checks[name].is_suspected, checks[name].rank
 
-    return sorted(checks, key=report_order)
+    failed = by_gravity(checks, expected_to_fail)
+    return [*failed, *sorted((name for name in checks if name not in failed), key=report_order)]

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
-from chaosctl.analysis.history.files.findings import CheckResult, ComparedData, CountedAnomaly, Damage, Rank, Verdict
+from chaosctl.analysis.history.files.findings import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
@@ -28,8 +28,8 @@ from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
 from chaosctl.analysis.verdict.checking import skipped_checks
+from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
-from chaosctl.analysis.verdict.result import in_report_order
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.support.user_code import is_user_file
@@ -60,12 +60,13 @@ class FoundAnomaly(NamedTuple):
 def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
     """Return the anomalies of the failed checks, and then those that were only counted.
 
-    Checks with expected and found data come first, because "10 units of money created" matters more than how it arose.
+    The gravest come first. Within a kind, checks with expected and found data do, because "10 units of money created"
+    matters more than how it arose.
     """
     counted = _counted_anomalies(run)
     failed = failed_checks(run)
     anomalies: list[FoundAnomaly] = []
-    for name in sorted(failed, key=lambda name: failed[name].comparison is None):
+    for name in sorted(failed, key=lambda name: (gravity_of(failed[name]), failed[name].comparison is None)):
         anomalies += _anomalies_of_check(name, failed[name], counted)
     violated_rules = [name for name, check in failed.items() if is_about_consistency(check)]
     if violated_rules and not anomalies:
@@ -89,9 +90,16 @@ def damage_times_ns(run: StoredRun) -> dict[str, tuple[int, ...]]:
     }
 
 
-def data_comparison(run: StoredRun) -> ComparedData | None:
-    """Return the expected and the found data of the most important failed check that has any."""
-    return next((check.comparison for check in failed_checks(run).values() if check.comparison), None)
+def main_anomaly(run: StoredRun) -> FoundAnomaly | None:
+    """Return the damage of the gravest failed check, or None if no failed check states any."""
+    order = list(failed_checks(run))
+    anomalies = [anomaly for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage]
+    return min(anomalies, key=lambda anomaly: order.index(anomaly.check), default=None)
+
+
+def has_several_cases(run: StoredRun) -> bool:
+    """Return whether some damage of a failed check has happened several times. A report then tells only the first."""
+    return any(anomaly.check and anomaly.damage and anomaly.damage.is_total for anomaly in found_anomalies(run))
 
 
 def _anomalies_of_check(name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage]) -> list[FoundAnomaly]:
@@ -141,11 +149,19 @@ def ruled_out_anomalies(run: StoredRun) -> list[str]:
     for check in checks:
         if check.anomaly and is_about_consistency(check) and check.anomaly.text not in not_ruled_out:
             phrases = main if check.anomaly.is_main else others
-            phrases.append(f"no {check.anomaly.text}")
+            phrases.append(_denial(run, check.anomaly))
 
     if _counted_anomalies(run):  # Next to a count of stale reads, for example, "no incorrect response" would mislead.
         others = []
     return list(dict.fromkeys([*main, *_counts_of_zero(run), *others]))
+
+
+def _denial(run: StoredRun, anomaly: Anomaly) -> str:
+    for metric in anomaly.transient_as:
+        measured = overall_value(run, metric)
+        if measured and measured.value:
+            return f"no {anomaly.text} at the end"
+    return f"no {anomaly.text}"
 
 
 def _counts_of_zero(run: StoredRun) -> list[str]:
@@ -165,10 +181,9 @@ def is_about_consistency(check: CheckResult) -> bool:
 
 
 def failed_checks(run: StoredRun) -> dict[str, CheckResult]:
-    """Return the checks that failed by name, the most important first."""
+    """Return the checks that failed by name. The first has the incident that reports tell."""
     checks = run.verdict.checks if run.verdict is not None else {}
-    failed = {name: check for name, check in checks.items() if check.result == "fail"}
-    return {name: failed[name] for name in in_report_order(failed, run.experiment.expect.violates)}
+    return by_gravity(checks, run.experiment.expect.violates)
 
 
 def distinct_causes(run: StoredRun) -> list[tuple[FoundAnomaly, BlamedFaults]]:

@@ -24,7 +24,7 @@ from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
 from chaosctl.reports.details.anomalies import distinct_causes, failed_checks
-from chaosctl.reports.details.blame import blame_of
+from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.service import failure_to_draw
 from chaosctl.reports.sequence.words import request_words
@@ -175,8 +175,12 @@ def _faults_text(run: StoredRun, check: CheckResult, flow: RequestFlow | None) -
 
 def _list_faults(faults: Sequence[FaultPeriod], run: StoredRun) -> str:
     text = list_active_faults(faults, run.recording.info.nodes, end_of_run_ns(run.recording))
-    is_unproven = any(fault in blame_of(run).earlier for fault in faults)
-    return f"{text} (cause not proven)" if is_unproven else text
+    blame = blame_of(run)
+    if not any(fault in blame.earlier for fault in faults):
+        return text
+    if blame.acquittal is Acquittal.NONE:
+        return f"{text} (cause not proven)"
+    return f"{text} (active, but not necessarily the cause)"
 
 
 def _expectation_text(name: str, check: CheckResult) -> str:

@@ -34,11 +34,12 @@ from chaosctl.reports.details.anomalies import (
     causes_of_metric,
     failed_checks,
     found_anomalies,
+    has_several_cases,
     is_about_consistency,
     may_hide_loss,
     ruled_out_anomalies,
 )
-from chaosctl.reports.details.blame import Blame, blame_of
+from chaosctl.reports.details.blame import Acquittal, Blame, blame_of, causes_of_anomaly
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.rows import SummaryRow, row_of, threshold_on, thresholds_of
 from chaosctl.reports.timeline.facts import roles_at
@@ -63,7 +64,11 @@ MAX_NAMED_FAULTS = 12
 """More different faults than this are only counted by their kind."""
 
 NO_OUTAGE = "no outage seen"
-NO_PROVEN_CAUSE = "preceded the failure; cause not proven"
+REMARKS_ON_EARLIER_FAULTS = {
+    Acquittal.NONE: "cause not proven",
+    Acquittal.EACH: "not needed: the failure also happens without {them}",
+    Acquittal.ALL: "not the cause",
+}
 
 
 # Anomalies.
@@ -105,8 +110,7 @@ def _forbidden_anomaly_rows(run: StoredRun, anomalies: list[FoundAnomaly]) -> li
     blame = blame_of(run)
     texts_by_faults: dict[tuple[SummaryRow, ...], list[str]] = {}
     for anomaly in anomalies:
-        suspects = [fault for cause in anomaly.causes for fault in cause.faults]
-        fault_rows = tuple(_fault_rows(run.recording, Blame(tuple(each for each in blame.causes if each in suspects))))
+        fault_rows = tuple(_fault_rows(run.recording, Blame(causes_of_anomaly(run, anomaly))))
         texts_by_faults.setdefault(fault_rows, []).append(printable(anomaly.text))
 
     rows = []
@@ -114,10 +118,11 @@ def _forbidden_anomaly_rows(run: StoredRun, anomalies: list[FoundAnomaly]) -> li
     for fault_rows, texts in sorted(texts_by_faults.items(), key=lambda item: not item[0]):
         rows += [SummaryRow(CONSISTENCY, text, result=Verdict.FAIL) for text in texts]
         rows += fault_rows
-    rows[0] = rows[0]._replace(note=_tally(run))
-    if blame == Blame():
+    scope = "in the whole run" if has_several_cases(run) else ""
+    rows[0] = rows[0]._replace(note=join_nonempty("; ", scope, _tally(run)))
+    if not (blame.causes or blame.earlier):
         return [*rows, _no_fault_row(run.recording)]
-    return rows + _fault_rows(run.recording, Blame(earlier=blame.earlier))
+    return rows + _fault_rows(run.recording, blame._replace(causes=()))
 
 
 def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly) -> str:
@@ -242,11 +247,12 @@ def fault_rows_without_anomaly(run: StoredRun) -> list[SummaryRow]:
     if restart := fatal_last_restart(recording):
         nodes = abbreviate(list(restart.nodes))
         return [SummaryRow(FAULT, printable(f"a {restart.stop} of {nodes} after the final reads"))]
-    if failed_checks(run):
+    if failed_checks(run) or run.controls:
         blame = blame_of(run)
     else:
         faults = tuple(_behind_threshold(run))
-        blame = Blame(causes=faults) if are_one_cause(recording, faults) else Blame(earlier=faults)
+        is_cause = recording.info.has_real_programs and are_one_cause(recording, faults)
+        blame = Blame(causes=faults) if is_cause else Blame(earlier=faults)
     return _fault_rows(recording, blame) or [_no_fault_row(recording)]
 
 
@@ -260,7 +266,9 @@ def _fault_rows(recording: Recording, blame: Blame) -> list[SummaryRow]:
     if blame.causes:
         rows.append(SummaryRow(FAULT, _faults_text(recording, blame.causes)))
     if blame.earlier:
-        rows.append(SummaryRow(FAULT, _faults_text(recording, blame.earlier), NO_PROVEN_CAUSE))
+        is_one_fault = len({fault.row.name for fault in blame.earlier}) == 1
+        remark = REMARKS_ON_EARLIER_FAULTS[blame.acquittal].format(them="it" if is_one_fault else "any one of them")
+        rows.append(SummaryRow(FAULT, _faults_text(recording, blame.earlier), remark))
     return rows
 
 

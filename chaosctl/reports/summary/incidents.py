@@ -5,9 +5,9 @@ One duplicate delivery fails five checks of the outbox, and each of them would l
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.findings import CheckResult, ComparedData
 from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.reports.details.anomalies import data_comparison, failed_checks
+from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 
@@ -43,7 +43,7 @@ def check_groups(run: StoredRun) -> list[CheckGroup]:
 
 
 def comparison_table(run: StoredRun, symbols: Symbols) -> list[list[str]]:
-    """Return the expected and the found data as printable cells with headings, or nothing if no finding has any."""
+    """Return the expected and the found data as printable cells with headings, or nothing if the incident has none."""
     comparison = data_comparison(run)
     if comparison is None:
         return []
@@ -57,6 +57,16 @@ def comparison_table(run: StoredRun, symbols: Symbols) -> list[list[str]]:
     if all(row.start is None for row in comparison.rows):
         table = [[name, *cells] for name, _start, *cells in table]
     return [list(map(printable, cells)) for cells in table]
+
+
+def data_comparison(run: StoredRun) -> ComparedData | None:
+    """Return the expected and the found data of the incident that reports tell, if one of its checks has any."""
+    checks = failed_checks(run)
+    for group in check_groups(run)[:1]:
+        for name in (group.name, *group.others):
+            if comparison := checks[name].comparison:
+                return comparison
+    return None
 
 
 def _is_same_incident(first: CheckResult, second: CheckResult, final_reads: set[int]) -> bool:

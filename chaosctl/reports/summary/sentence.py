@@ -4,8 +4,8 @@
     n2 (leader) crashed, then n5 became leader, and all 10 checks passed.
     20 faults were injected (crash, partition, pause), and all 4 checks passed.
 
-Each part is a recorded fact. The word "so" follows only faults to which the evidence leads (`details/blame.py`),
-because it claims a cause. Other faults are followed by "then", which claims only an order.
+Each part is a recorded fact. The word "so" follows only faults without which the failure does not happen
+(`details/blame.py`), because it claims a cause. Other faults are followed by "then", which claims only an order.
 """
 
 from collections import Counter
@@ -20,11 +20,12 @@ from chaosctl.analysis.history.leadership import leader_at, overlaps_of, terms_o
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut
+from chaosctl.analysis.verdict.gravity import violated_by_ns
 from chaosctl.analysis.verdict.losses import losses_of
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES
-from chaosctl.reports.details.anomalies import FoundAnomaly, failed_checks, found_anomalies
-from chaosctl.reports.details.blame import blame_of
+from chaosctl.reports.details.anomalies import FoundAnomaly, failed_checks, found_anomalies, main_anomaly
+from chaosctl.reports.details.blame import Acquittal, blame_of, causes_of_anomaly
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.words import point_words
@@ -49,7 +50,7 @@ def sentence_of(run: StoredRun, failure_diagram: Diagram | None) -> str:
 def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
     recording = run.recording
     checks = failed_checks(run)
-    anomaly = _main_anomaly(run)
+    anomaly = main_anomaly(run)
     name = anomaly.check if anomaly else next(iter(checks))
     if anomaly and anomaly.damage:
         outcome = _traced_damage_clause(run, anomaly, anomaly.damage)
@@ -60,16 +61,26 @@ def _failure_story(run: StoredRun, diagram: Diagram | None) -> str:
     may_lose_messages = recording.info.setup.is_lossy or recording.info.setup.is_counterexample
     if not Phases.of(recording).faults and not may_lose_messages:
         return f"without any fault, {outcome}"
+    if blame_of(run).acquittal is Acquittal.ALL:
+        return _regardless_of_faults(recording, outcome)
     return _lead_up(run, anomaly, diagram, _seen_ns(checks[name], anomaly)) + outcome
+
+
+def _regardless_of_faults(recording: Recording, outcome: str) -> str:
+    # The losses of `[network]` stay in a control run, and a reader may well take them for a fault.
+    without = "with only the losses of [network]" if recording.info.setup.is_lossy else "without any fault"
+    return f"{outcome}, and the run also fails {without}"
 
 
 def _traced_damage_clause(run: StoredRun, anomaly: FoundAnomaly, damage: Damage) -> str:
     """Tell the damage that follows from the proven causes. Other faults may have lost the rest of the lost writes."""
     causes = _causes_of(run, anomaly)
-    losses = losses_of(run.recording) if anomaly.counted_as == "lost-writes" else []
+    # Without the causes that control runs prove, no write is lost at all.
+    is_traced_by_time = anomaly.counted_as == "lost-writes" and run.recording.info.has_real_programs
+    losses = losses_of(run.recording) if is_traced_by_time else []
     traced = [loss for loss in losses if loss.candidates and all(fault in causes for fault in loss.candidates)]
     if len(traced) in (0, len(losses)):
-        return _damage_clause(damage)
+        return f"{_damage_clause(damage)} in total" if damage.is_total else _damage_clause(damage)
     total = f"at least {damage.amount}" if damage.is_lower_bound else str(damage.amount)
     return f"{_damage_clause(replace(damage, amount=len(traced), is_lower_bound=True))} ({total} in the whole run)"
 
@@ -101,6 +112,11 @@ def _lead_up(run: StoredRun, anomaly: FoundAnomaly | None, diagram: Diagram | No
 def _story_without_finding(run: StoredRun) -> str:
     recording = run.recording
     outcome = _verdict_clause(run, run.verdict) if run.verdict else "the run ended without a verdict"
+    blame = blame_of(run)
+    if blame.acquittal is Acquittal.ALL:
+        return _regardless_of_faults(recording, outcome)
+    if blame.causes:
+        return f"{_faults_clause(recording, blame.causes)}, so {outcome}"
     ineffective = {row.occurrence for row in recording.faults if row.phase == "healed" and not row.touched}
     faults = [fault for fault in Phases.of(recording).faults if fault.row.occurrence not in ineffective]
     if not faults:
@@ -117,10 +133,7 @@ def _story_without_finding(run: StoredRun) -> str:
 
 def _causes_of(run: StoredRun, anomaly: FoundAnomaly | None) -> Sequence[FaultPeriod]:
     """Return the proven causes of this damage, because other damage of the run may have other ones."""
-    causes = blame_of(run).causes
-    if anomaly is None:
-        return causes
-    return [fault for fault in causes if any(fault in suspects.faults for suspects in anomaly.causes)]
+    return causes_of_anomaly(run, anomaly) if anomaly else blame_of(run).causes
 
 
 def _faults_before(run: StoredRun, time_ns: int) -> list[FaultPeriod]:
@@ -233,21 +246,10 @@ def _retry(diagram: Diagram | None, fault: FaultPeriod, until_ns: int) -> str:
 # The outcome.
 
 
-def _main_anomaly(run: StoredRun) -> FoundAnomaly | None:
-    """Return the lost writes, because nothing is worse, or else the damage of the most important check that has any."""
-    order = list(failed_checks(run))
-    anomalies = [anomaly for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage]
-    return min(
-        anomalies, key=lambda anomaly: (anomaly.counted_as != "lost-writes", order.index(anomaly.check)), default=None
-    )
-
-
 def _seen_ns(check: CheckResult, anomaly: FoundAnomaly | None) -> int:
     """Return by when the damage had happened. What is overdue was missing until the end."""
-    times_ns = [piece.time_ns for piece in check.evidence if piece.time_ns is not None]
-    if anomaly:
-        times_ns += [suspects.miss.read.ended_ns for suspects in anomaly.causes if suspects.miss]
-    return END_OF_TIME if check.overdue else max(times_ns, default=END_OF_TIME)
+    reads_ns = [suspects.miss.read.ended_ns for suspects in anomaly.causes if suspects.miss] if anomaly else []
+    return max([violated_by_ns(check), *reads_ns])
 
 
 def _damage_clause(damage: Damage) -> str:

@@ -18,7 +18,7 @@ from rich.text import Text
 
 from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.history.files.findings import Verdict
-from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.details.anomalies import failed_checks, has_several_cases
 from chaosctl.reports.details.evidence import Explanation, explain_checks, fact_texts
 from chaosctl.reports.details.tables import check_lines, problem_lines
 from chaosctl.reports.summary.incidents import CheckGroup, check_groups
@@ -86,7 +86,7 @@ def _checks_title(summary: Summary, groups: list[CheckGroup]) -> str:
     """Return "Checks: 5 of 12 failed, all on transfer c1-1"."""
     title = f"Checks: {len(failed_checks(summary.run))} of {len(check_lines(summary.run))} failed"
     incident = groups[0].check.incident
-    if len(groups) == 1 and groups[0].others and incident:
+    if len(groups) == 1 and groups[0].others and incident and not has_several_cases(summary.run):
         return printable(f"{title}, all on {incident.text}")
     return title
 
@@ -116,4 +116,4 @@ def _next_commands(summary: Summary, main: Explanation, width: int) -> Iterator[
     for command, comment in comments.items():
         yield parts.unwrapped_line(f"  {command}").append(comment if has_room else "", "dim")
     yield parts.unwrapped_line(f"  {main.next_command}")
-    yield from parts.command_lines(summary.reproduction)
+    yield from parts.command_lines(summary.reproduction | {"Find the cause": summary.shrink_command})

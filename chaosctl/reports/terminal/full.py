@@ -39,6 +39,7 @@ from chaosctl.reports.terminal.parts import (
     title,
     unwrapped_line,
     verdict_style,
+    with_last_line,
     wrap_text,
 )
 from chaosctl.reports.terminal.timeline import legend, timeline
@@ -66,23 +67,28 @@ def render(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
     symbols = symbols_for(console.encoding)
     width = min(console.width, MAX_TEXT_WIDTH)
     if failed_checks(run) and not show_all:
-        console.print(failure_report(summary_of(run), symbols, width), crop=False)
-        return
+        report = failure_report(summary_of(run), symbols, width)
+    else:
+        report = _whole_report(run, symbols, console.width, show_all=show_all)
+    console.print(with_last_line(report, summary_of(run), console), crop=False)
 
+
+def _whole_report(run: StoredRun, symbols: Symbols, console_width: int, *, show_all: bool) -> RenderableType:
+    width = min(console_width, MAX_TEXT_WIDTH)
     sections = [_opening_section(run, symbols, width, show_all=show_all)]
     if diagram := summary_of(run).diagram:
         caption = paragraph_of(diagram.caption, width)
         sections += ["", title("sequence"), diagram_block(diagram, symbols, width), caption]
     sections += comparison_block(run, symbols, width)
     sections += ["", _check_section(run, symbols, width, show_all=show_all)]
-    sections.append(_timeline_section(run, symbols, console.width))
+    sections.append(_timeline_section(run, symbols, console_width))
     if run.metrics:
-        sections.append(_metrics_section(run, console.width, show_all=show_all))
+        sections.append(_metrics_section(run, console_width, show_all=show_all))
     sections.append(_unserved_section(run, width))
     if show_all:
         sections.append(_log_section(run))
     folder = unwrapped_line(printable(str(run.folder)), "dim")
-    console.print(Group(*sections, _problem_section(run, width), folder), crop=False)
+    return Group(*sections, _problem_section(run, width), folder)
 
 
 def render_headline(run: StoredRun, console: Console) -> None:

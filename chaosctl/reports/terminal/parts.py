@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 
 from rich.cells import cell_len
-from rich.console import Group, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
@@ -27,11 +27,14 @@ from chaosctl.reports.timeline.facts import LEFT_OUT
 from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
 from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
-from chaosctl.reports.wording.symbols import Symbols
+from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.text import shorten, wrap_words
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "error": "bold red"}
 """The Rich style of each verdict. A run has "error" if it ended without one."""
+
+SCREEN_ROWS = 23
+"""A terminal has 24 rows, and the next prompt takes one."""
 
 # Widths, in characters.
 INDENT = 2
@@ -53,6 +56,18 @@ def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
     if summary.tone != "pass":
         text.append(f"  ({summary.expectation})", style="green" if summary.is_expected else "")
     return text
+
+
+def with_last_line(report: RenderableType, summary: Summary, console: Console) -> RenderableType:
+    """Return a report that ends with its verdict and damage if it is so long that its top scrolls away."""
+    if fits_screen(report, console):
+        return report
+    last = headline(summary, symbols_for(console.encoding)).append(f"  {summary.main_result}")
+    return Group(report, "", last)
+
+
+def fits_screen(report: RenderableType, console: Console) -> bool:
+    return len(console.render_lines(report, pad=False)) <= SCREEN_ROWS
 
 
 def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = False) -> Iterator[RenderableType]:

@@ -17,14 +17,11 @@ from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.facts import Fact, fact_rows
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 
-SCREEN_ROWS = 23
-"""A terminal has 24 rows, and the next prompt takes one."""
-
 MIN_TIMELINE_ROWS = 3
 MAX_PROBLEMS = 3
 
 MIN_OUTLINE_ROWS = 8
-"""The outline of a failure may always take this many rows, because fewer steps would not explain the failure."""
+"""The outline of a missed threshold may always take this many rows, because fewer steps would not explain it."""
 
 MIN_DIAGRAM_ROWS = 13
 """The diagram of a failure may always take this many rows. A shorter diagram would have more folds than arrows."""
@@ -51,6 +48,7 @@ def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
         top += ["", *(parts.paragraph_of(each, width, sign="!") for each in problems)]
     commands = {
         "Reproduce": summary.reproduce_command,
+        "Find the cause": summary.shrink_command,
         "More faults": longer_command if is_pass and may_hide_bug else "",
         "Next": summary.next_command(),
     }
@@ -58,11 +56,11 @@ def render(run: StoredRun, console: Console, longer_command: str = "") -> None:
     if summary.brief_limits:
         bottom = [*(parts.paragraph_of(each, width) for each in summary.brief_limits), "", *bottom]
 
-    for limit in range(SCREEN_ROWS, MIN_TIMELINE_ROWS - 1, -1):
+    for limit in range(parts.SCREEN_ROWS, MIN_TIMELINE_ROWS - 1, -1):
         screen = Group(*top, _what_happened(summary, symbols, width, limit), *bottom)
-        if len(console.render_lines(screen, pad=False)) <= SCREEN_ROWS:
+        if parts.fits_screen(screen, console):
             break
-    console.print(screen, crop=False)
+    console.print(parts.with_last_line(screen, summary, console), crop=False)
 
 
 def one_line(run: StoredRun, symbols: Symbols) -> Text:

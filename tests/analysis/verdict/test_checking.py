@@ -7,6 +7,8 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.verdict import checking
 from chaosctl.analysis.verdict.result import (
     Anomaly,
+    Damage,
+    Evidence,
     Rank,
     in_report_order,
     most_severe,
@@ -118,7 +120,19 @@ def test_a_violation_is_more_severe_than_anything_overdue_or_untested():
         assert most_severe(rising[: position + 1]) is result
 
 
-def test_reports_show_expected_failures_then_suspicions_then_damaged_data():
-    suspected = replace(LATE, is_suspected=True)
-    checks = {"protocol": WRONG, "data": replace(WRONG, rank=Rank.DATA), "suspected": suspected, "expected": WRONG}
-    assert in_report_order(checks, ["expected"]) == ["expected", "suspected", "data", "protocol"]
+def test_reports_show_the_gravest_failure_first_and_then_suspicions():
+    stale = Damage(1, "read", "stale", counted_as=("lost-writes", "stale-reads"))
+    lost = Damage(1, "write", "lost", counted_as=("lost-writes",))
+    money = replace(WRONG, rank=Rank.DATA).with_damage(Damage(10, "unit of money", "created"))
+    checks = {
+        "untested": untested("Unclear."),
+        "suspected": replace(untested("Unclear."), is_suspected=True),
+        "progress": replace(LATE, rank=Rank.PROGRESS),
+        "protocol": WRONG,
+        "expected": WRONG,
+        "stale": WRONG.with_damage(stale),
+        "later money": replace(money, evidence=[Evidence("", time_ns=2)]),
+        "money": replace(money, evidence=[Evidence("", time_ns=1)]),
+        "lost": WRONG.with_damage(lost),
+    }
+    assert in_report_order(checks, ["expected"]) == list(reversed(checks))

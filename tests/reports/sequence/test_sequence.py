@@ -63,7 +63,7 @@ FIGURES = {
         "n1 sees value 1 chosen",
         "n3 sees value 2 chosen",
     ],
-    "message-transaction/no-check": ["n2>n1 half message", "n2 commits", "n2 crash", "n2 restart", "nothing-left: "],
+    "message-transaction/no-check": ["n2>n1 half message", "n2 commits", "n2 crash", "n2 restart", "atomic-commit: "],
     "lease/holder-crash": ["n1 crash", "n5>!n1,n2,n3,n4 request lease", "n2,n3,n4>n5 granted", "n5 becomes leader"],
     "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 5", "n2 steps down"],
     "outbox/refusals": ["n.>n. deliver", "n. rejects", "n.>n. deliver", "n. has compensated"],
@@ -102,7 +102,7 @@ FIGURES = {
         "n2>client ok: key 0 is empty",
         "n3>client ok: key 0 is empty",
         r"n1>client ok: key 0 is \[2\]",
-        "snapshot-isolation: lost-update",
+        "durability: ",
     ],
     "raft/old-term-commit": [
         r"n5 becomes leader \(term 2\)",

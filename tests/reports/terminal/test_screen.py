@@ -52,7 +52,7 @@ def test_no_amount_of_text_displaces_the_answers_or_the_next_command(store, word
     assert re.match(rf". {word.upper()} .*\n(.*\n){{1,4}}. consistency (.*\n){{1,3}}. downtime ", text)
     assert "\n  fault " in text, "the harm of the failed check comes with its fault"
     assert "48 more problems" in text
-    assert text.splitlines()[-1].startswith("  Next: chaosctl report ")
+    assert "\n  Next: chaosctl report " in "\n".join(text.splitlines()[-4:])
     assert ("Raise the timeout." in " ".join(text.split())) == (word == "unknown")
 
 

@@ -14,13 +14,7 @@ from tests.reports.terminal.screens import first_screen
 POINTS = {
     "elections": ["crashes", "starts an election", "request vote", "vote granted: yes", r"becomes leader \(term 2"],
     "leader and workers": [r"downtime +1\.\d+ s", "no standby", "crashes", "restarts", "assigns a task"],
-    "split brain": [
-        r"n5 acknowledges entry (\d+)",
-        "n5 and n4 both",
-        r"n4 acknowledges entry \1 ",
-        "heals",
-        "discards",
-    ],
+    "split brain": ["n5 and n4 were both", "withdraw", "ok: ", "becomes leader", "heals", "discards"],
     "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 becomes leader", "n4 acknowledges"],
     "BASE": ["reads stale", "pending", r"order (\d+) \(lost", "heals", r"order \1 as filled"],
     "XA, 2PC": ["prepare", "vote yes", "crashes", "in doubt", "lost", "restarts", "releases its locks"],
@@ -42,7 +36,7 @@ def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     run = replace(simulated(RUNS[term]), folder=Path("run"))  # A long path would take a second row.
     text = first_screen(run)
     assert re.search(".*".join(POINTS[term]), text, re.DOTALL), text
-    assert len(text.splitlines()) <= (23 if run.verdict.verdict == "pass" else 34)
+    assert len(text.splitlines()) <= (23 if run.verdict.verdict == "pass" else 48)  # A failure has its whole incident.
     assert "no fault starts" not in text
 
 

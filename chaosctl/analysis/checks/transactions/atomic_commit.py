@@ -79,7 +79,7 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
-    anomaly = Anomaly("partial commit")
+    anomaly = Anomaly("partial commit", transient_as=("fractured-reads", "convergence-time"))
     rank = Rank.DATA
     timing = Timing.NODE_ORDER
     needs = (Reported("prepared"), CompleteRun())

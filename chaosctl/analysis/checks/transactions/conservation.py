@@ -36,6 +36,7 @@ from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
     compared_balances,
     repeated_commits,
+    transfer_noun,
 )
 from chaosctl.analysis.history.balances import (
     Audit,
@@ -290,7 +291,10 @@ def _report_surplus(
 
     start = sum(balance for account, balance in opening_balances(recording).items() if unit_of(account) == unit)
     total_row = ComparedValue("total", expected=start + in_flight, found=start + surplus, start=start)
-    finding = finding.with_comparison("Final balances", *compared_balances(recording, unit, wrong), total_row)
+    title = "Final balances"
+    if len(wrong) > 1:  # A report draws only the first of them.
+        title += f", after {len(wrong)} wrong {transfer_noun(recording)}s"
+    finding = finding.with_comparison(title, *compared_balances(recording, unit, wrong), total_row)
     return finding.with_damage(_surplus_damage(surplus - in_flight, unit))
 
 

@@ -49,7 +49,7 @@ from chaosctl.analysis.verdict.result import (
 class EventualAtomicity:
     """At the end, each transfer from before the grace period is either complete or compensated."""
 
-    anomaly = Anomaly("partial commit")
+    anomaly = Anomaly("partial commit", transient_as=("fractured-reads", "convergence-time"))
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
     needs = (Reported("committed"), CompleteRun())

@@ -10,6 +10,7 @@ Operations are identified by the `index` of their rows in history.jsonl.
 """
 
 import math
+import re
 from collections.abc import Iterable, Sequence
 from enum import IntEnum, StrEnum
 from typing import Literal
@@ -112,7 +113,7 @@ class Cycle(msgspec.Struct, kw_only=True):
 
 
 class Rank(IntEnum):
-    """The order in which reports show failed checks: damaged data, a protocol violation, missing progress."""
+    """What a check is about: the data, a rule of the protocol, or progress. `verdict/gravity.py` builds on it."""
 
     DATA = 0
     PROTOCOL = 1
@@ -143,6 +144,9 @@ class Anomaly(msgspec.Struct, frozen=True):
     """
     is_outage: bool = False
     """Whether it affects only availability, so that the check says nothing about consistency."""
+    transient_as: tuple[str, ...] = ()
+    """The metrics that show the anomaly for a while, which the check allows. If one is above 0, reports say that the
+    anomaly is ruled out only "at the end"."""
 
 
 class Damage(msgspec.Struct, frozen=True):
@@ -150,7 +154,7 @@ class Damage(msgspec.Struct, frozen=True):
 
     amount: int | float
     unit: str
-    """What `amount` counts, in the singular. It needs a regular plural, as "seat" and "unit of money" have."""
+    """What `amount` counts, in the singular. It needs a regular plural, as "seat" and "write from a leader" have."""
     effect: str
     """What happened to these units, such as "created", "lost" or "applied twice"."""
     out_of: int | None = None
@@ -178,12 +182,17 @@ class Damage(msgspec.Struct, frozen=True):
         return cls(len(ordered), unit, effect, out_of, times_ns=tuple(ordered[::step]), counted_as=counted_as)
 
     @property
+    def is_total(self) -> bool:
+        """Whether it adds up several cases, unlike "2 leaders elected in term 1"."""
+        return len(self.times_ns) > 1 or (self.out_of is not None and self.amount > 1)
+
+    @property
     def text(self) -> str:
         """The damage in words, such as "10 units of money created" or "at least 1 of 90 reads stale"."""
         number = f"at least {self.amount}" if self.is_lower_bound else str(self.amount)
-        noun, of, rest = self.unit.partition(" of ")
+        noun, *complement = re.split(r" (?=(?:of|from|for|with|in|on) )", self.unit, maxsplit=1)
         counted = plural(self.amount, noun) if self.out_of is None else f"of {self.out_of} {noun}s"
-        return f"{number} {counted}{of}{rest} {self.effect}"
+        return " ".join([number, counted, *complement, self.effect])
 
 
 class Incident(msgspec.Struct, frozen=True):
@@ -393,12 +402,13 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
 
 
 class ControlRun(msgspec.Struct, frozen=True, kw_only=True):
-    """How the failed checks and thresholds of a simulation end if it is repeated without some of its faults."""
+    """How a failed simulation ends if it is repeated without some of its faults."""
 
     without: tuple[str, ...]
     """The names of the faults that were left out."""
     is_fault_free: bool
     """Whether no fault was left."""
     checks: dict[str, Verdict] = {}
-    thresholds: dict[int, Verdict] = {}
-    """By their position in `VerdictDocument.thresholds`."""
+    """The results of the checks that had failed. A control run that did not finish has no results."""
+    threshold: Verdict | None = None
+    """The result of the first threshold that was missed, if no check has failed."""

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 
 from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.files.findings import CheckResult, Evidence
-from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
@@ -193,7 +192,7 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
     elif check.cycle is not None:
         cited = [step.before for step in check.cycle.steps[:MAX_PIECES]]
     else:
-        cited = _typical_rows(recording, check.evidence, by_row)
+        cited = _typical_rows(check.evidence)
     return [by_row[index] for index in cited if index in by_row]
 
 
@@ -203,28 +202,16 @@ def _is_confirmed_before(write: Call | None, later: Call | None) -> bool:
     return write.outcome == "ok" and write.ended_ns <= later.invoked.time
 
 
-def _typical_rows(recording: Recording, evidence: Sequence[Evidence], by_row: dict[int, Call]) -> list[int]:
+def _typical_rows(evidence: Sequence[Evidence]) -> list[int]:
     """Return the indexes of a few rows of the history that stand for all the evidence of a check.
 
-    The pieces of evidence are much alike, so two are enough. An early piece shows the damage, and the last piece often
-    shows how the damage was noticed.
+    The pieces of evidence are much alike, so two are enough. The first shows the damage, and the last often shows how
+    that very damage was noticed.
     """
     pieces = [piece for piece in evidence if piece.operations]
     if not pieces:
         return []
-    damage = pieces[0]
-    for piece in pieces[:-1]:
-        call = by_row.get(piece.operations[0])
-        if call and went_to_leader(recording, call):
-            damage = piece
-            break
-    return [*damage.operations[:MAX_CITED_PER_PIECE], pieces[-1].operations[-1]]
-
-
-def went_to_leader(recording: Recording, call: Call) -> bool:
-    """Return whether a client asked a leader. Such an operation needs no forwarding, and so fewer rows."""
-    terms = [term for term in terms_of(recording) if term.node == call.node]
-    return any(term.start_ns <= call.invoked.time < term.end_ns for term in terms)
+    return [*pieces[0].operations[:MAX_CITED_PER_PIECE], pieces[-1].operations[-1]]
 
 
 def calls_by_index(calls: Iterable[Call]) -> dict[int, Call]:
