@@ -55,6 +55,11 @@ class OutageEstimate(NamedTuple):
         return self.start_ns != self.end_ns
 
     @property
+    def is_end_observed(self) -> bool:
+        """Whether clients kept sending requests until one succeeded. Otherwise it ends with their last failure."""
+        return self.end_ns > self.at_least[1] or self.missed[-1].has_result
+
+    @property
     def span(self) -> Span:
         return self.start_ns, self.end_ns
 
