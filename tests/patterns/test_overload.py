@@ -55,8 +55,10 @@ def test_a_pattern_recovers_from_twice_its_capacity(simulate, pattern):
     experiment = EXPERIMENT.format(seconds=SPIKE_END_S + RECOVERY_S + 1, pattern=pattern, rate=half)
     run = simulate(experiment, overrides=[*overrides, spike])
 
-    # A node can be fully busy for a moment by chance, but not for half a second.
-    ends_s = [end / NS_PER_S for start, end in saturated_spans(run.finished.recording) if end - start > NS_PER_S / 2]
+    # A node can be fully busy for a moment by chance, but not for half a second. The final reads may saturate it.
+    recording = run.finished.recording
+    under_load = [(start, end) for start, end in saturated_spans(recording) if start < recording.info.end_ns]
+    ends_s = [end / NS_PER_S for start, end in under_load if end - start > NS_PER_S / 2]
     assert ends_s, "the spike was too small to overload any node"
     assert max(ends_s) <= SPIKE_END_S + RECOVERY_S
     assert run.verdict == "pass", run.why

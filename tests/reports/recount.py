@@ -135,7 +135,7 @@ class Recount:
         # Later writes hide losses from the final reads of a register, so the history gives only bounds.
         kept = {tuple(read.result) for read in self.final("read")}
         gone = [pair for pair, write in self.written().items() if write.outcome == "ok" and pair not in kept]
-        return range(missing_count, len(gone) + 1)
+        return range(missing_count, max(missing_count, len(gone)) + 1)
 
     def stale_reads(self):
         reads = [read for read in self.ok("read", "txn", "balance") if not read.request.final]

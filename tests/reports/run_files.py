@@ -124,12 +124,13 @@ class Files:
     def check_outage(self, time, f, nodes, length):
         """Check "not served for `length` s", or "served again" if there is no length."""
         calls = [call for call in self.calls if f in (None, call["f"]) and (not nodes or call["home"] in nodes)]
-        answers = [call["end"] for call in calls if call.get("is_in_time")]
         if length is None:
-            assert time in answers
+            assert time in [call["end"] for call in calls if call.get("is_in_time")]
             return
+        # A response to an earlier request may still arrive in an outage.
+        answers = [call["end"] for call in calls if call.get("is_in_time") and call["time"] >= time]
         numbers_ns = [float(number) * 1000 * MS for number in re.findall(r"[\d.]+", length)]
-        low = 0 if length.startswith("under") else numbers_ns[0]
+        low = numbers_ns[0]
         high = float("inf") if length.startswith("at least") else numbers_ns[-1]
         rounding_ns = 5 * MS  # The length is shown in hundredths of a second.
         next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])

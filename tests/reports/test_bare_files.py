@@ -40,7 +40,9 @@ def at_one_second(condition, target):
 
 
 def number(text, row):
-    return float(re.search(rf"^. {row} +(?:under |>= )?([\d.]+)", text, re.MULTILINE)[1])
+    if re.search(rf"^. {row} +(no outage|none) seen", text, re.MULTILINE):
+        return 0
+    return float(re.search(rf"^. {row} +(?:>= )?([\d.]+)", text, re.MULTILINE)[1])
 
 
 @pytest.mark.conformance
