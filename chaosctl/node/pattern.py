@@ -414,6 +414,15 @@ class Pattern:
         """Return the classes of all roles, and of all broken variants."""
         return (*self.roles.values(), *self.broken.values())
 
+    def handover_roles(self) -> dict[str, str]:
+        """Return the `handover_commands` that need no argument, each with the name of a role that obeys it."""
+        roles = {}
+        for name, role in self.roles.items():
+            for command in role.handover_commands:
+                if role.operator_commands.get(command) == {}:
+                    roles[command] = name
+        return roles
+
     def role_classes(self, broken: str | None) -> dict[str, type[Role]]:
         """Return the class of each role, with the `broken` variant substituted. Raises BadInput if it is unknown.
 

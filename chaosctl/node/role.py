@@ -75,7 +75,10 @@ class Role(Generic[OptionsT_co]):
     takes `to` with any value. An experiment with any other command or argument is rejected.
     """
     handover_commands: ClassVar[tuple[str, ...]] = ()
-    """The `operator_commands` that should make their target the leader, so that reports can say if one has failed."""
+    """The `operator_commands` that should make their target the leader.
+
+    Reports say if one has failed, and `explore` tests a manual failover with those that take no argument.
+    """
     violates: ClassVar[str] = ""
     """For a broken variant, a subclass with one deliberate bug: the check that must find this bug."""
     companion_variants: ClassVar[tuple[type["Role"], ...]] = ()

@@ -11,8 +11,9 @@ Only a simulation reaches the same sites again, so nodes on processes get only t
 thresholds, only those that forbid damage apply (`kept_thresholds.py`).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,6 +30,7 @@ from chaosctl.search.swarm import has_storms
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.runner import SweepRunner
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import plural
 
 DEFAULT_TIME_S = 60.0
 
@@ -93,7 +95,18 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
         if seconds:
             seconds = max(seconds / 2, seconds - state.wall_s)
         runner.run_seeds(seconds, singles[: options.limit or options.seeds])
+    state.notes += _notes_on_handovers(state, plan)
     return state
+
+
+def _notes_on_handovers(state: Sweep, plan: Plan) -> Iterator[str]:
+    """Say how often each manual failover was tried, because a pass says nothing about one that never happened."""
+    roles = plan.subject.pattern.roles.values() if plan.subject.pattern else ()
+    for command in dict.fromkeys(chain.from_iterable(role.handover_commands for role in roles)):
+        if count := sum(command in result.commands for result in state.results):
+            yield f'Manual failover: the operator sent "{command}" in {count:,} {plural(count, "run")}.'
+        else:
+            yield f'Not tried: a manual failover, because no run sent "{command}".'
 
 
 def _single_fault_jobs(runner: SweepRunner, seconds: float | None) -> list[SeedJob]:
