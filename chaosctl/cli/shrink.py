@@ -3,6 +3,7 @@
 This module finds the experiment and the seed that the user means, and prints the result. `search/shrink/` searches.
 """
 
+import math
 from pathlib import Path
 from typing import Annotated
 
@@ -10,10 +11,12 @@ import typer
 
 from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, RUN_FILE
 from chaosctl.analysis.history.files.run_lookup import find_runs
+from chaosctl.analysis.history.files.search_documents import ShrinkDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.output import print_json, print_text
 from chaosctl.cli.progress import searching
+from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
@@ -21,10 +24,12 @@ from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.recorded import recorded_experiment
-from chaosctl.search.shrink import Budget, as_document, write_file
+from chaosctl.search.shrink import Budget, save
 from chaosctl.search.shrink import shrink as shrink_experiment
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.text import shell_argument
+
+REAL_SYSTEM_TIME_S = 300.0
 
 
 def shrink(
@@ -33,32 +38,55 @@ def shrink(
     seed: Annotated[
         int | None, typer.Option(min=0, metavar="NUMBER", help="Seed that fails. Default: the seed of the run")
     ] = None,
-    limit: Annotated[int, typer.Option(min=1, metavar="NUMBER", help="Maximum number of runs. Default: 1000")] = 1000,
-    seconds: Annotated[str, typer.Option("--time", metavar="TIME", help="Stop after this time. Default: 5m")] = "5m",
+    limit: Annotated[
+        int | None, typer.Option(min=1, metavar="NUMBER", help="Maximum number of runs. Default: no limit")
+    ] = None,
+    seconds: Annotated[
+        str | None, typer.Option("--time", metavar="TIME", help="Stop after this time. Default: 5m on real systems")
+    ] = None,
     results: Results = Path("results"),
+    show_all: Annotated[bool, typer.Option("--all", help="Also list what was removed and changed.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
     """Find the smallest experiment that still fails.
 
     RUN is a run directory, an experiment file or the name of a built-in experiment. chaosctl removes faults,
-    operations, clients and nodes, and runs each candidate. It must fail all checks that the first run failed. A real
-    system may not fail in every run, so chaosctl tries each candidate up to 3 times. In simulation, random loss,
-    duplicates and delays become faults on single messages. That may change the seed.
+    operations and nodes, and runs each candidate.
+
+    A simulation must keep its gravest violation, and may get another seed. The result is a regression test, and the
+    report of its run. The search ends after a fixed amount of work, which takes about two minutes at most.
+
+    A real system must fail all checks that the first run failed. It may not fail in every run, so chaosctl tries each
+    candidate up to 3 times.
 
     Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
     """
     experiment, recorded_seed = _experiment_and_seed(run, results)
-    budget = Budget(runs=limit, seconds=parse_seconds("--time", seconds))
+    budget = Budget(runs=limit or math.inf, seconds=_time_limit_s(seconds, experiment))
     failing_seed = seed if seed is not None else recorded_seed
     with searching() as line:
         result = shrink_experiment(experiment, failing_seed, budget, lambda state: line.show(state.progress))
 
-    document = as_document(result, write_file(result, results))
+    document = save(result, results)
     if as_json:
         print_json(document)
     else:
-        print_text(shrink_text.render(document) + "\n")
+        print_shrunk(document, show_changes=show_all)
     raise typer.Exit(ExitCode.PASSED)
+
+
+def print_shrunk(document: ShrinkDocument, *, show_changes: bool = False) -> None:
+    """Print what shrinking has found. A simulation ends with the report of its smallest run."""
+    print_text(shrink_text.render(document, show_changes=show_changes) + "\n")
+    if "run" in document:
+        print_run(read_run(Path(document["run"])))
+
+
+def _time_limit_s(seconds: str | None, experiment: Experiment) -> float:
+    """A simulation has no default, because its result would then depend on the speed of the machine."""
+    if seconds is not None:
+        return parse_seconds("--time", seconds)
+    return math.inf if subject_of(experiment).default_runtime == "simulation" else REAL_SYSTEM_TIME_S
 
 
 def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:

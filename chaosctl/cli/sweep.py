@@ -13,7 +13,8 @@ from typing import Annotated, Self
 import typer
 
 from chaosctl.analysis.history.files.origin import Origin
-from chaosctl.analysis.history.files.search_documents import SweepDocument
+from chaosctl.analysis.history.files.search_documents import ShrinkDocument, SweepDocument
+from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import (
     AsCsv,
     Dask,
@@ -38,6 +39,7 @@ from chaosctl.reports.ci import tidy_csv
 from chaosctl.reports.searches import sweep_text
 from chaosctl.runner.folders import expand_folders
 from chaosctl.runner.planning import load_plans
+from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.seed_job import workers_for
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.document import as_document
@@ -156,18 +158,40 @@ def search_origin(file: Path, overrides: list[str], limits: dict[str, object]) -
 
 
 def show_sweep(result: Sweep, origin: Origin, results: Path, *, as_json: bool, as_html: bool) -> SweepDocument:
-    """Record the failed runs of a sweep or an exploration, and print, save and return its document."""
+    """Record the failed runs of a sweep or an exploration, and print, save and return its document.
+
+    The failure that an exploration has found in a simulation is shrunk first.
+    """
     folders = keep_failures(result, results)
     document = as_document(result, folders)
+    if failure := result.failure_to_shrink():
+        try:
+            document["shrunk"] = _shrink(folders[failure], results)
+        except ChaosctlError as error:  # A pattern that is not deterministic may not fail again. The failure stands.
+            print_notice(f"The failure could not be shrunk: {error}")
     print_document(document, sweep_text.render, as_json=as_json)
     folder = save_search(results, result.experiment.name, result.options.command, document, origin)
     if as_html:
         from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
-        from chaosctl.reports.html.sweep_page import sweep_page  # noqa: PLC0415 - slow to import.
+        from chaosctl.reports.html.sweep_page import SHRUNK, sweep_page  # noqa: PLC0415 - slow to import.
 
         # The page links to the failed runs. If none has failed, a sweep links to the one with the worst metrics.
         if not (folders or result.options.is_exploration) and (worst := keep_worst(result, results)):
             folders = {"worst run": worst}
         runs = {name: write_run_page(run, folder) for name, run in folders.items()}
+        if "shrunk" in document:
+            runs[SHRUNK] = write_run_page(Path(document["shrunk"]["run"]), folder)
         write_page(folder / f"{result.options.command}.html", sweep_page(document, runs))
     return document
+
+
+def _shrink(folder: Path, results: Path) -> ShrinkDocument:
+    from chaosctl.search import shrink  # noqa: PLC0415 - only a failed exploration needs it.
+
+    run = read_run(folder)
+    budget = shrink.Budget(work=shrink.EXPLORATION_WORK)
+    with searching() as line:
+        smallest = shrink.shrink(
+            recorded_experiment(run), int(run.metadata["seed"]), budget, lambda now: line.show(now.progress)
+        )
+    return shrink.save(smallest, results)

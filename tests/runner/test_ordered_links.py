@@ -11,7 +11,8 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.search.shrink.single_messages import scripted_proposals, with_single_messages
+from chaosctl.search.shrink.shrinker import SimulatedRun
+from chaosctl.search.shrink.single_messages import with_single_messages
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
 
@@ -161,7 +162,8 @@ def test_links_stay_ordered_when_shrinking_replaces_the_jitter():
     script = 'workload.script=[{ at = "100ms", node = "n1", f = "read", value = 1 }]'
     settings = ["system.pattern=single", REGIONS, "network.jitter=5ms", "workload={}", script]
 
-    shrunk = with_single_messages(*next(scripted_proposals(plan_of(FILE, overrides=settings).experiment)))
+    run = SimulatedRun.of(plan_of(FILE, overrides=settings).experiment)
+    shrunk = with_single_messages(run.experiment, run.recording)
 
     network = plan_of(dump(shrunk)).experiment.network
     assert (network.jitter, network.ordered) == (None, True)

@@ -192,10 +192,34 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
     document = explore(f"{SCRIPTED} --set system.broken=log-after-send")
     assert (document["failed"], document["exit_code"]) == (1, 1)
     assert document["untried_single_faults"]
+    assert document["shrunk"]["after"]["faults"] == 1
     [failure] = document["groups"]
     repeated = chaosctl(f"run --simulate --json {failure['file']}")
     assert repeated.exit_code == 1
     assert json.loads(repeated.stdout)["why"].startswith(failure["why"])
+    assert load_file(failure["file"], catalogue()).seed is not None
+
+
+@pytest.mark.thorough
+def test_it_finds_a_bug_of_a_manual_failover_and_ends_with_the_report_of_a_small_run():
+    Path("pair.toml").write_text('system = { pattern = "primary-backup", broken = "answers-first" }')
+    result = chaosctl("explore pair.toml --seeds 1 --limit 1")
+
+    assert result.exit_code == 1
+    original, small = sorted(Path("results/pair").glob("2*"))
+    assert f"chaosctl report {original}" in result.stdout
+    assert result.stdout.endswith(chaosctl(f"report {small}").stdout)
+    assert (small / "controls.json").exists()
+    [file] = Path("results/pair/shrink").iterdir()
+    assert [fault.kind for fault in load_file(file, catalogue()).faults] == ["partition", "operator"]
+    assert chaosctl(f"run --simulate --set 'system.broken=\"\"' {file}").exit_code == 0
+
+
+def test_a_pass_says_that_no_manual_failover_was_tried(workers):
+    workers.verdict_of = lambda _job: "pass"
+    script = 'workload.script = [{ at = "100ms", node = "n1", f = "write", value = [0, 1] }]'
+    Path("pair.toml").write_text(f'system.pattern = "primary-backup"\nduration = "200ms"\n{script}')
+    assert 'Not tried: a manual failover, because no run sent "promote".' in explore("pair.toml --seeds 1")["notes"]
 
 
 @pytest.mark.ci_rows(1)

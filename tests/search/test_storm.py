@@ -59,9 +59,9 @@ def draws(text, seeds=40):
 def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
     Path("vr.toml").write_text(f'system = {{ pattern = "{VIEWSTAMPED}", broken = "longest-log" }}')
     assert CliRunner().invoke(app, "explore --limit 1 --seeds 100 --workers 1 vr.toml").exit_code == 1
-    [file] = Path("results").glob("*/2*/experiment.toml")
+    [file] = Path("results").glob("*/shrink/*.toml")
     assert CliRunner().invoke(app, f"run --simulate -q {file}").exit_code == 1
-    assert CliRunner().invoke(app, f"run --simulate -q --set 'system.broken=\"\"' {file}").exit_code in (0, 4)
+    assert CliRunner().invoke(app, f"run --simulate -q --set 'system.broken=\"\"' {file}").exit_code == 0
 
 
 @pytest.mark.thorough

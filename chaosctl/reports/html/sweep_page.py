@@ -22,8 +22,12 @@ from chaosctl.reports.html.search_page import (
     write_run_page,
 )
 from chaosctl.reports.searches import sweep_text
+from chaosctl.reports.wording.commands import rerun_command
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.text import printable
+
+SHRUNK = "the smallest run"
+"""The key of the link to the run to which `explore` has shrunk its failure."""
 
 
 def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
@@ -53,6 +57,8 @@ def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, Ru
     """
     runs = {run.name: run for run in runs_of(search_folder.parent)}
     kept = {group["violates"]: runs.get(Path(group["run"]).name) for group in document["groups"]}
+    if "shrunk" in document:
+        kept[SHRUNK] = runs.get(Path(document["shrunk"]["run"]).name)
     return {checks: write_run_page(run, search_folder) for checks, run in kept.items() if run}
 
 
@@ -66,6 +72,10 @@ def failure_tables(document: SweepDocument, runs: Mapping[str, RunLink]) -> Iter
         reason = printable(" ".join([group["why"], *group["details"]]))
         rows.append((printable(checks), count, sweep_text.seed_list(group), link, reason))
         commands += sweep_text.next_commands(document, group).items()
+    if shrunk := document.get("shrunk"):
+        checks = printable(", ".join(shrunk["violates"]))
+        rows.append((checks, "", SHRUNK, runs.get(SHRUNK, "-"), printable(shrunk["why"])))
+        commands.append(("repeat the smallest run", rerun_command(shrunk["file"], "--simulate")))
     yield TitledTable("Failures", ("failed checks", "number", "seeds or fault", "report", "reason"), rows)
     yield TitledTable("Commands", (), commands)
 

@@ -1,42 +1,56 @@
-"""Render the result of `chaosctl shrink`, which makes a failing experiment as small as it can while it still fails.
+"""Render the result of shrinking, which makes a failing experiment as small as it can while it still fails.
 
-    two-phase-commit-no-retry, seed 1: still fails nothing-in-doubt
-      nothing-in-doubt: n2 was still in doubt about n1-1-1 at the end, after 1.148 s.
-      19 runs, 1.0 s
+The report of the smallest simulation follows this text, so a few lines are enough:
 
-      system.nodes: 3 -> 2
-      duration: 1.2s -> 225ms
+    Shrunk to 1 fault and 2 operations, from 39 faults and 50 operations, in 84 runs.
+    This file fails until the bug is fixed, so you can keep it as a regression test:
+      chaosctl run --simulate results/tcc-no-suspension/shrink/seed-1.toml
 
-      chaosctl run --simulate results/two-phase-commit-no-retry/shrink/seed-1.toml
-
-A simulation always repeats its result, but real processes may not. So `shrink` runs the smallest experiment of a real
-system several more times. The document's `confirmed` counts how many of these runs failed, and is None for a
-simulation.
+A real system may not repeat its result, so it has no such report. The text then gives the evidence, and says how many
+of several more runs have failed.
 """
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.files.search_documents import ShrinkDocument
+from chaosctl.analysis.history.files.search_documents import RunSize, ShrinkDocument
 from chaosctl.reports.wording.commands import rerun_command
-from chaosctl.support.text import printable
+from chaosctl.support.text import plural, printable
 
 MAX_ENTRIES = 6
 """How many of the removed entries of each list are shown."""
 
 
-def render(document: ShrinkDocument) -> str:
-    """Return the report as paragraphs, without a final newline."""
-    is_simulated = document["confirmed"] is None
-    options = ["--simulate"] if is_simulated else []
+def render(document: ShrinkDocument, *, show_changes: bool = False) -> str:
+    """Return the text, without a final newline. `show_changes` lists how the file differs from the original."""
+    lines = list(_simulation_lines(document) if "run" in document else _real_system_lines(document))
+    if show_changes and (changes := list(_change_lines(document))):
+        lines += ["", *changes]
+    return "\n".join(lines)
 
-    lines = list(_failure_lines(document))
-    if reductions := list(_reduction_lines(document)):
-        lines += ["", *reductions]
+
+def _simulation_lines(document: ShrinkDocument) -> Iterator[str]:
+    runs = f"{document['runs']:,} {plural(document['runs'], 'run')}"
+    yield f"Shrunk to {_size_text(document['after'])}, from {_size_text(document['before'])}, in {runs}."
+    if document["is_cut_short"]:
+        yield "Shrinking stopped early, so this is only the smallest run so far."
+    if document["is_regression_test"]:
+        yield "This file fails until the bug is fixed, so you can keep it as a regression test:"
+    else:
+        yield "This file repeats the failure. It may be too short for even a correct system to pass:"
+    yield "  " + rerun_command(document["file"], "--simulate")
+
+
+def _size_text(size: RunSize) -> str:
+    faults, operations = size["faults"], size["operations"]
+    return f"{faults:,} {plural(faults, 'fault')} and {operations:,} {plural(operations, 'operation')}"
+
+
+def _real_system_lines(document: ShrinkDocument) -> Iterator[str]:
+    yield from _failure_lines(document)
     for title, entries in (("remaining faults", document["faults"]), ("evidence", document["evidence"])):
         if entries:
-            lines += ["", f"  {title}:", *(f"      {printable(entry)}" for entry in entries)]
-    lines += ["", f"  {rerun_command(document['file'], *options)}"]
-    return "\n".join(lines)
+            yield from ("", f"  {title}:", *(f"      {printable(entry)}" for entry in entries))
+    yield from ("", f"  {rerun_command(document['file'])}")
 
 
 def _failure_lines(document: ShrinkDocument) -> Iterator[str]:
@@ -56,12 +70,12 @@ def _failure_lines(document: ShrinkDocument) -> Iterator[str]:
         yield f"  The smaller experiment failed like this in {confirmed['failed']} of {confirmed['runs']} more runs."
 
 
-def _reduction_lines(document: ShrinkDocument) -> Iterator[str]:
+def _change_lines(document: ShrinkDocument) -> Iterator[str]:
     """List the entries that were removed from the experiment, and the values that were lowered."""
     for list_name, entries in document["removed"].items():
-        yield f"  {list_name}: {len(entries):,} removed"
+        yield f"  {list_name}: {len(entries):,} removed or changed"
         yield from (f"      {printable(entry)}" for entry in entries[:MAX_ENTRIES])
         if len(entries) > MAX_ENTRIES:
             yield f"      and {len(entries) - MAX_ENTRIES:,} more"
     for key, values in document["lowered"].items():
-        yield f"  {key}: {printable(values['before'])} -> {printable(values['after'])}"
+        yield f"  {printable(key)}: {printable(values['before'])} -> {printable(values['after'])}"

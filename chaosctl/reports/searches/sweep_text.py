@@ -181,7 +181,8 @@ def next_commands(document: SweepDocument, group: FailureGroup) -> dict[str, str
     if document["swarm"]:
         options = ["--simulate"] if document["runtime"] == "simulation" else []
         commands["repeat"] = rerun_command(group["file"], *options)
-        commands["shrink"] = f"chaosctl shrink {run}"
+        if "shrunk" not in document or document["shrunk"]["is_cut_short"]:
+            commands["shrink"] = f"chaosctl shrink {run}"
     return commands
 
 

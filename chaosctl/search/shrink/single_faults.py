@@ -1,42 +1,72 @@
 """Replaces repeated and random faults with what they did in a simulated run: one fault per occurrence.
 
 All faults draw their times and targets from one random stream. Without one of them, or in a shorter run, the others
-hit elsewhere and the failure is gone. Once they are written down, `Reduction` can remove each by itself.
+hit elsewhere and the failure is gone. Once they are written down, the shrinker can remove each by itself.
 """
 
-from collections.abc import Collection
+from collections import Counter
+from itertools import combinations
 from typing import Any, cast
 
-from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import LinkFault
+from chaosctl.faults.node_faults import Operator
+from chaosctl.faults.partition import PHRASE_BY_SHAPE, Partition
 from chaosctl.support.units import NS_PER_S
 
-
-def with_single_faults(experiment: Experiment, periods: list[FaultPeriod]) -> Experiment:
-    """Return the experiment with a fault for each of the `periods` of its run, in their order."""
-    by_name = dict(zip(fault_names(experiment.faults), experiment.faults, strict=True))
-    # A node passes many points in one instant, so no time can select one.
-    at_points = {name: fault for name, fault in by_name.items() if fault.when and fault.when.point}
-    singles = [
-        _single_fault(cast("Fault", by_name[period.row.name]), period, experiment.network.regions)
-        for period in periods
-        if period.row.name in by_name and period.row.name not in at_points
-    ]
-    return experiment.model_copy(update={"faults": [*at_points.values(), *singles]})
+TARGET_KEYS = ("target", "source", "dest", "groups", "shape")
 
 
-def _single_fault(fault: Fault, period: FaultPeriod, regions: Collection[str]) -> Fault:
-    keys: dict[str, Any] = dict.fromkeys(("name", "every", "count", "after", "when"))
-    keys["at"] = _exactly(period.start_ns)
-    if fault.when and period.row.trigger:
-        # Only the trigger finds the right place among the steps of one instant. It is armed just before.
-        keys["when"] = fault.when.model_copy(update={"nth": 1, "probability": 1.0})
-        keys["at"] = _exactly(max(0, period.start_ns - 1))
-    length = _exactly(max(1, period.end_ns - period.start_ns))
-    return fault.fixed_to(period.row, length, regions).model_copy(update=keys)
+def with_single_faults(experiment: Experiment, recording: Recording, *, keeps_roles: bool = False) -> Experiment:
+    """Return the experiment with a fault for each occurrence in its run, in their order.
+
+    With `keeps_roles`, network faults and commands keep targets such as "leader", in place of the nodes that they hit.
+    That suits a run without the earlier faults, in which another node may be the leader.
+    """
+    by_name = dict(zip(fault_names(experiment.faults), cast("list[Fault]", experiment.faults), strict=True))
+    periods = [period for period in Phases.of(recording).faults if period.row.name in by_name]
+    counts = Counter(period.row.name for period in periods)
+    singles = []
+    for period in periods:
+        fault = by_name[period.row.name]
+        length = _exactly(max(1, period.end_ns - period.start_ns))
+        keys = _start_keys(fault, period) | _shape_keys(fault, period, recording)
+        if counts[period.row.name] > 1:
+            keys["name"] = None
+        if keeps_roles and isinstance(fault, Partition | LinkFault | Operator):
+            keys |= {key: value for key, value in fault if key in TARGET_KEYS}
+        singles.append(fault.fixed_to(period.row, length, experiment.network.regions).model_copy(update=keys))
+    return experiment.model_copy(update={"faults": singles})
+
+
+def _start_keys(fault: Fault, period: FaultPeriod) -> dict[str, Any]:
+    """Return the keys with which a fault starts once, exactly as it did."""
+    row = period.row
+    keys: dict[str, Any] = dict.fromkeys(("every", "count", "after", "when"))
+    if not (fault.when and (row.trigger or row.point)):
+        return keys | {"at": _exactly(period.start_ns)}
+
+    # Only the trigger finds the right place among the steps of one instant. It is armed just before.
+    when = fault.when.model_copy(update={"nth": 1, "probability": 1.0})
+    if row.point:
+        node, _, point = row.point.partition("/")
+        when = when.model_copy(update={"point": point, "node": node})
+    if row.stall_ns:
+        keys |= {"duration": _exactly(row.stall_ns), "target": None}
+    return keys | {"when": when, "at": _exactly(max(0, period.start_ns - 1))}
+
+
+def _shape_keys(fault: Fault, period: FaultPeriod, recording: Recording) -> dict[str, Any]:
+    """Return the keys that replace a shape which shuffles the nodes. Each pair that could talk becomes a group."""
+    if not (isinstance(fault, Partition) and fault.shape in PHRASE_BY_SHAPE):
+        return {}
+    pairs = map(list, combinations(recording.info.nodes, 2))
+    return {"shape": None, "target": None, "groups": [pair for pair in pairs if pair not in period.row.cuts]}
 
 
 def _exactly(time_ns: int) -> Range:

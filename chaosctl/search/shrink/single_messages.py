@@ -8,18 +8,18 @@ write down what the dice did, and make the network itself reliable and constant:
     at = "512ms"
     match = { message = "put", from = "n1", to = "n3", nth = 1 }
 
-Such faults do not depend on each other, and `Reduction` can remove all that do not matter. Random duplicates and delays
-get the same treatment. The new experiment only resembles the run, so its failure may vanish. We then try other seeds.
+Such faults do not depend on each other, and the shrinker can remove all that do not matter. Random duplicates and
+delays get the same treatment. The new experiment only resembles the run, so its failure may vanish.
 """
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterator
-from itertools import product, starmap
+from collections.abc import Iterator
+from itertools import product
 from random import Random
 from typing import Any, TypeVar
 
-from chaosctl.analysis.history.calls import calls_of
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import MessageRow
 from chaosctl.experiment.fault_table import FaultTable, Match
@@ -29,19 +29,11 @@ from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, LinkFault, Loss
 from chaosctl.faults.network.effect import Effect
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.search_runs import judge_in_simulation
-from chaosctl.search.shrink.reduction import Reduction, ValueChange
-from chaosctl.support.errors import RunError
+from chaosctl.search.shrink.edits import with_script
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_FAULTS = 400
 """A file may have 500 faults. We keep the last ones, because a shortened run ends soon after its failure."""
-
-MAX_SINGLE_MESSAGES = 30
-"""If a failure needs faults on more messages than this, the random fault is the shorter explanation."""
-
-MAX_SEEDS = 20
-"""Seeds to try, until the failure of one survives the change from random faults to faults on single messages."""
 
 GENERATED_LOAD_KEYS = ("rate", "stages", "arrivals", "burst", "retries", "backoff", "partition_writes")
 """The keys of `[workload]` that a script replaces."""
@@ -49,41 +41,23 @@ GENERATED_LOAD_KEYS = ("rate", "stages", "arrivals", "burst", "retries", "backof
 _Rule = TypeVar("_Rule", NetworkTable, LinkRule)
 
 
-def without_chance(original: Experiment, fails: Callable[[Experiment], bool]) -> Reduction | None:
-    """Return a reduction of an experiment that has no random messages and still fails. None if we find none."""
-    for attempt in filter(fails, _other_seeds_and_latencies(original)):
-        reduction = Reduction(attempt, fails)
-        reduction.shorten()
-        proposals = starmap(with_single_messages, scripted_proposals(reduction.smallest))
-        proposal = next(filter(fails, proposals), None)
-        if proposal is None:
-            continue
-        # Most of its many faults go at once. They were never in the user's file, so the report omits them.
-        cleanup = Reduction(proposal, fails)
-        cleanup.remove_parts()
-        if len(cleanup.smallest.faults) > len(original.faults) + MAX_SINGLE_MESSAGES:
-            return None
-        reduction.continue_from(cleanup.smallest, _changes_for_report(original, attempt))
-        return reduction
-    return None
-
-
-def scripted_proposals(experiment: Experiment) -> Iterator[tuple[Experiment, Recording]]:
-    """Simulate an experiment, and yield copies whose scripts repeat its operations, each with the recording."""
+def scripted_proposals(experiment: Experiment, recording: Recording) -> Iterator[Experiment]:
+    """Yield copies of an experiment whose scripts repeat the operations of its recorded run."""
     plan = make_plan(experiment, experiment.seed or 0)
-    recording = record(plan)
-    if recording is None:
-        return
-    no_load = {key: WorkloadTable.model_fields[key].get_default() for key in GENERATED_LOAD_KEYS}
     # Faults and scripts end with `duration`, but the failure may need what happened in the grace period.
     # And a run that waited for its recovery may have shown that something is overdue, which needs as long a grace.
     end_s = recording.info.end_ns / NS_PER_S
     for change in ({}, {"duration": end_s}, {"grace": end_s}):
         proposal = experiment.model_copy(update=change)
         # An empty script would mean a generated load.
-        if steps := experiment.workload.script or script_of(plan, recording, proposal.duration):
-            workload = experiment.workload.model_copy(update={"script": steps, **no_load})
-            yield proposal.model_copy(update={"workload": workload}), recording
+        if steps := script_of(plan, recording, proposal.duration):
+            yield with_script(without_load(proposal), steps)
+
+
+def without_load(experiment: Experiment) -> Experiment:
+    """Return the experiment without the keys of `[workload]` that a script replaces."""
+    defaults = {key: WorkloadTable.model_fields[key].get_default() for key in GENERATED_LOAD_KEYS}
+    return experiment.model_copy(update={"workload": experiment.workload.model_copy(update=defaults)})
 
 
 def has_random_messages(experiment: Experiment) -> bool:
@@ -146,41 +120,21 @@ def with_single_messages(experiment: Experiment, recording: Recording) -> Experi
 
 def script_of(plan: Plan, recording: Recording, duration_s: float) -> list[ScriptStep]:
     """Return the operations that clients sent within this time, without the final reads, as steps of a script."""
-    steps = []
-    for call in calls_of(recording):
-        # A step of a script never moves, so it goes straight to the node that was asked last, at that time.
-        sent_ns = max(call.last.refused_by.values(), default=call.invoked.time)
-        if not call.invoked.final and 0 <= sent_ns < to_ns(duration_s):
-            value = plan.workload.script_value(call.invoked.f, call.invoked.value)
-            step = {"at": f"{sent_ns}ns", "node": call.node, "f": call.invoked.f, "value": value}
-            steps.append(ScriptStep.model_validate(step))
+    calls = [call for call in calls_of(recording) if not call.invoked.final]
+    steps = [step_of(plan, call) for call in calls if 0 <= _last_sent_ns(call) < to_ns(duration_s)]
     return sorted(steps, key=lambda step: step.at or 0)
 
 
-def record(plan: Plan) -> Recording | None:
-    """Simulate a plan, and return its recording with all messages. None if the run breaks down."""
-    try:
-        recording, _ = judge_in_simulation(plan, messages_wanted=True)
-    except RunError:
-        return None
-    return recording
+def step_of(plan: Plan, call: Call) -> ScriptStep:
+    """Return the step of a script that repeats an operation."""
+    value = plan.workload.script_value(call.invoked.f, call.invoked.value)
+    step = {"at": f"{max(0, _last_sent_ns(call))}ns", "node": call.node, "f": call.invoked.f, "value": value}
+    return ScriptStep.model_validate(step)
 
 
-def _other_seeds_and_latencies(original: Experiment) -> Iterator[Experiment]:
-    """Yield variants that still have random messages. A constant latency comes first: it needs far fewer faults."""
-    constant = with_constant_latency(original)
-    variants = [original] if constant == original else [constant, original]
-    for variant, offset in product(filter(has_random_messages, variants), range(MAX_SEEDS)):
-        yield variant.model_copy(update={"seed": ((original.seed or 0) + offset) % 2**63})
-
-
-def _changes_for_report(original: Experiment, attempt: Experiment) -> dict[str, ValueChange]:
-    changes = {"random loss, duplicates and delays": ValueChange("any message", "single messages")}
-    if not original.workload.script:
-        changes["workload"] = ValueChange("random", "a script")
-    if attempt.seed != original.seed:
-        changes["seed"] = ValueChange(str(original.seed), str(attempt.seed))
-    return changes
+def _last_sent_ns(call: Call) -> int:
+    """A step of a script never moves, so it goes straight to the node that was asked last, at that time."""
+    return max(call.last.refused_by.values(), default=call.invoked.time)
 
 
 def _is_random(fault: FaultTable) -> bool:

@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl.search.shrink import Budget, shrink
-from chaosctl.search.shrink.single_messages import record, with_single_messages
+from chaosctl.search.shrink.shrinker import SimulatedRun
+from chaosctl.search.shrink.single_messages import with_single_messages
 from tests.conftest import plan_of
 
 SELFISH = """
@@ -57,7 +58,6 @@ def test_failure_that_needs_only_the_final_reads_gets_no_closed_loop():
 def test_operations_of_the_grace_period_become_a_script():
     result = shrink(plan_that_fails_at(request=5).experiment, 1, Budget())
     assert len(result.experiment.workload.script) == 8  # The fifth request of each node is its final read.
-    assert result.lowered["workload.rate"] == ("100.0", "a script")
 
 
 LAG = """
@@ -87,6 +87,6 @@ def test_single_messages_replace_a_fault_of_any_kind_whose_effect_they_repeat(ke
         workload.rate = 100
         faults = [{{ {keys}, name = "given", from = "n2", to = "n1" }}]
     """)
-    faults = with_single_messages(plan.experiment, record(plan)).faults
+    faults = with_single_messages(plan.experiment, SimulatedRun.of(plan.experiment).recording).faults
     assert any(fault.name == "given" for fault in faults) == stays
     assert len(faults) > 1

@@ -5,7 +5,6 @@ The other faults, the slow link, and most nodes and clients are there to be remo
 """
 
 import json
-import math
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,8 +18,8 @@ from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.search.shrink import CONFIRMATION_RUNS, Budget, ShrinkResult, as_document, shrink, write_file
-from chaosctl.search.shrink.reduction import Reduction
+from chaosctl.search.shrink import Budget, ShrinkResult, save, shrink
+from chaosctl.search.shrink.real_system import CONFIRMATION_RUNS
 from chaosctl.support.errors import BadInput
 from tests.conftest import every_third
 from tests.patterns.runs import with_script
@@ -92,36 +91,36 @@ def shrunk() -> ShrinkResult:
     return shrink(load_planted(), PLANTED_SEED, Budget())
 
 
-@pytest.mark.conformance
-def test_irrelevant_faults_are_removed(shrunk: ShrinkResult) -> None:
-    assert [fault.name for fault in shrunk.experiment.faults] == ["guilty"]
-    assert len(shrunk.removed["faults"]) == 3
-    assert len(shrunk.removed["links"]) == 1
-
-
 @pytest.mark.thorough
-def test_workload_and_nodes_are_reduced(shrunk: ShrinkResult) -> None:
+def test_only_what_the_failure_needs_is_left(shrunk: ShrinkResult) -> None:
     minimal = shrunk.experiment
-    assert minimal.duration < load_planted().duration / 2
-    assert minimal.workload.clients <= 2
-    assert minimal.system.nodes == 3
+    assert [fault.name for fault in minimal.faults] == ["guilty"]
+    assert (minimal.system.nodes, minimal.network.links) == (3, [])
     assert 1 <= len(minimal.workload.script) <= 3
 
 
 @pytest.mark.thorough
-def test_result_still_fails(shrunk: ShrinkResult, tmp_path: Path) -> None:
-    reloaded = load_file(write_file(shrunk, tmp_path), catalogue())
-    assert reloaded.seed == PLANTED_SEED
-    assert (
-        shrunk.violated == {"atomic-commit", "conservation"} == shrink(reloaded, PLANTED_SEED, Budget(runs=1)).violated
-    )
+def test_result_fails_until_the_bug_is_fixed(shrunk: ShrinkResult, tmp_path: Path) -> None:
+    file = save(shrunk, tmp_path)["file"]
+    assert CliRunner().invoke(app, ["run", "--simulate", "-q", file]).exit_code == 1
+    assert CliRunner().invoke(app, ["run", "--simulate", "-q", "--set", 'system.broken=""', file]).exit_code == 0
 
 
-@pytest.mark.conformance
-def test_budget_stops_shrinking() -> None:
-    result = shrink(load_planted(), PLANTED_SEED, Budget(runs=4))
-    assert (result.runs, result.is_cut_short) == (4, True)
-    assert len(result.experiment.faults) < 4
+@pytest.mark.thorough
+def test_changes_are_listed_only_on_request(shrunk: ShrinkResult, tmp_path: Path) -> None:
+    document = save(shrunk, tmp_path)
+    assert "removed" not in shrink_text.render(document)
+    assert "network.links: 1 removed" in shrink_text.render(document, show_changes=True)
+
+
+@pytest.mark.ci_rows(1)
+@pytest.mark.thorough
+@pytest.mark.parametrize("budget", [Budget(work=1), Budget(runs=4)], ids=["work", "runs"])
+def test_spent_budget_leaves_the_smallest_run_so_far_and_says_so(budget: Budget, tmp_path: Path) -> None:
+    document = save(shrink(load_planted(), PLANTED_SEED, budget), tmp_path)
+    assert document["runs"] <= 5
+    assert "atomic-commit" in document["violates"]
+    assert "only the smallest run so far" in shrink_text.render(document)
 
 
 @pytest.mark.thorough
@@ -142,7 +141,7 @@ def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
 
     assert result.exit_code == 0, result.output
     document = json.loads(result.stdout)
-    assert document["violates"] == ["atomic-commit", "conservation"]
+    assert "atomic-commit" in document["violates"]
     assert load_file(document["file"], catalogue()).duration <= 1.5
 
 
@@ -159,7 +158,7 @@ def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
         verdict = VerdictDocument(verdict=valid, checks={"echo": CheckResult(Verdict(valid), "wrong")}, why="wrong")
         return SimpleNamespace(interrupted=False, verdict=verdict)
 
-    monkeypatch.setattr("chaosctl.search.shrink.run_slow_enough", run)
+    monkeypatch.setattr("chaosctl.search.shrink.real_system.run_slow_enough", run)
 
     minimal = shrink(load(REAL_SYSTEM, catalogue()), 1, Budget())
 
@@ -176,31 +175,17 @@ def test_ctrl_c_stops_at_once_and_keeps_the_result(monkeypatch, tmp_path, good_r
         verdict = VerdictDocument(verdict="fail", checks={"echo": CheckResult(Verdict.FAIL, "wrong")}, why="wrong")
         return SimpleNamespace(interrupted=len(plans) == good_runs + 1, verdict=verdict)
 
-    monkeypatch.setattr("chaosctl.search.shrink.run_slow_enough", run)
+    monkeypatch.setattr("chaosctl.search.shrink.real_system.run_slow_enough", run)
 
     try:
         minimal = shrink(load(REAL_SYSTEM, catalogue()), 1, Budget(runs=3))
     except KeyboardInterrupt:
         pytest.fail("the result was lost")
 
-    document = as_document(minimal, write_file(minimal, tmp_path))
+    document = save(minimal, tmp_path)
     assert len(plans) == good_runs + 1
     assert document["confirmed"] == {"failed": confirmations, "runs": confirmations}
     assert "still fails" in shrink_text.render(document)
-
-
-def test_a_fault_inherits_no_changes_from_a_removed_fault() -> None:
-    crashes = ", ".join(f'{{ kind = "crash", target = "n{n}", at = "{n}00ms" }}' for n in (1, 2))
-    needed = {"n1", "n2"}
-    experiment = load(NO_DEDUP, catalogue(), overrides=[f"faults=[{crashes}]"])
-    reduction = Reduction(experiment, lambda each: needed <= {fault.target for fault in each.faults})
-    reduction.reduce_once()
-
-    needed.remove("n1")
-    reduction.reduce_once()
-
-    originals = {key: change.before for key, change in reduction.lowered.items() if key.startswith("crash")}
-    assert originals == {"crash.at": "200ms"}
 
 
 # Random faults of messages.
@@ -227,9 +212,9 @@ workload = { rate = 50 }
     ),
 )
 def test_random_faults_become_the_message_that_matters(chance: str, kind: str) -> None:
-    minimal = shrink(load(NO_DEDUP, catalogue(), overrides=[chance]), 1, Budget(seconds=math.inf)).experiment
+    minimal = shrink(load(NO_DEDUP, catalogue(), overrides=[chance]), 1, Budget()).experiment
 
-    assert len(minimal.workload.script) == 1
+    assert len(minimal.workload.script) <= 3  # The healthy load is among them.
     assert [(fault.kind, fault.probability, fault.match.count) for fault in minimal.faults] == [(kind, 1, 1)]
     assert (minimal.network.loss, minimal.network.links) == (0, [])
 

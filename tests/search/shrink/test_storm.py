@@ -83,11 +83,9 @@ def diagram_of(file):
 
 @pytest.mark.thorough
 def test_each_fault_that_is_left_is_shown():
-    faults, evidence = (
-        output_of("shrink storm.toml --seed 1 --limit 30").split("remaining faults:")[1].split("evidence:")
-    )
-    assert re.findall(r'kind = "(\w+)"', faults) == ["crash"] * 6
-    assert " read " in evidence
+    output = output_of("shrink storm.toml --seed 1")
+    assert "Shrunk to 6 faults and " in output
+    assert output.partition("How it failed")[2].count(" crash") >= 6
     assert diagram_of(Path("results/storm/shrink/seed-1.toml")).count(" crash") == 6
 
 

@@ -1,0 +1,266 @@
+"""Shrinks a failed simulation to a few faults and operations, in a few seconds.
+
+A candidate costs as much as it simulates. So the steps that make the run short come first, and those that remove single
+entries come last:
+
+1. *Pin* each fault to what it did (`single_faults.py`), and *cut* the run off where its evidence ends.
+2. *Restage* the last few faults at the start of a run, with several seeds. Most bugs need nothing before them.
+3. Replace the load with a script, remove faults and operations, and close the idle gaps between those that remain.
+4. Replace what chance does to messages with faults on single messages (`single_messages.py`).
+
+The result is a local minimum: it needs each of its faults with its seed, but another seed may need fewer.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import islice, product
+from typing import NamedTuple
+
+from chaosctl.experiment.model import DEFAULT_NODES, Experiment
+from chaosctl.faults.node_faults import Crash
+from chaosctl.runner.subjects import subject_of
+from chaosctl.search.shrink import edits
+from chaosctl.search.shrink.reduction import SCRIPT_PATH, Reduction, with_value
+from chaosctl.search.shrink.result import WORK_PER_S
+from chaosctl.search.shrink.shrinker import Shrinker
+from chaosctl.search.shrink.single_faults import with_single_faults
+from chaosctl.search.shrink.single_messages import (
+    has_random_messages,
+    scripted_proposals,
+    with_constant_latency,
+    with_single_messages,
+    without_load,
+)
+
+# These numbers only decide which candidates are tried first. None of them can make a result wrong.
+
+FRACTIONS = (1 / 16, 1 / 8, 1 / 4, 1 / 2)
+"""The parts of its duration after which a run is cut."""
+
+WINDOWS = (1, 2, 3, 5, 8)
+"""How many faults in a row are restaged as the whole incident."""
+
+LEADS_S = (0.5, 1.0, 0.1)
+"""How long a restaged run is healthy before its first fault."""
+
+RESTAGED_SEEDS = 12
+
+BACKGROUND_INTERVAL = 4
+"""One in this many of those seeds also keeps the faults that last for the whole run, such as random loss."""
+
+MAX_RESTAGED_LENGTH = 0.7
+"""A restaged run is worth trying if it takes at most this part of the time of the best one."""
+
+RESTAGING_WORK = 3 * WORK_PER_S
+"""The work that restaging may take, so that the other steps get their turn if it finds nothing."""
+
+GAPS_S = (0.01, 0.1, 0.5, 1.0)
+"""The lengths to which an idle gap is shortened."""
+
+MAX_KEPT_GAP_S = 0.1
+
+LUCKY_SEEDS = 4
+"""With how many seeds we try to do without a fault that may only move the dice."""
+
+FEW_FAULTS = 3
+"""This many faults on single messages explain more than one random fault does."""
+
+MIN_GRACE_S = 0.001
+MIN_DURATION_S = 0.05
+
+
+def minimize(shrinker: Shrinker, work: float) -> bool:
+    """Make `shrinker.best` as small as this much work allows. Return whether all steps have finished."""
+    with shrinker.limited_to(work):
+        storm = _storm_of(shrinker)
+        _pin(shrinker)
+        _calm(shrinker)
+        with shrinker.limited_to(RESTAGING_WORK):
+            _restage(shrinker, storm)
+        _remove_kinds(shrinker)
+        _remove_entries(shrinker)
+        _replace_chance(shrinker)
+        return True
+    return False
+
+
+# Making the run short.
+
+
+def _last_evidence_s(shrinker: Shrinker) -> float:
+    """Return when the last evidence appeared before the end of the faults. A final read shows damage too late."""
+    duration_s = shrinker.experiment.duration
+    return max((time_s for time_s in shrinker.evidence_times_s() if time_s <= duration_s), default=duration_s)
+
+
+def _pin(shrinker: Shrinker) -> None:
+    """Write down what each fault did, and cut the run. The faults that never started go at once."""
+    pinned = with_single_faults(shrinker.experiment, shrinker.best.recording)
+    if not shrinker.adopt_first([*_shorter_runs(shrinker, pinned), pinned]):
+        _cut(shrinker)
+
+
+def _cut(shrinker: Shrinker) -> None:
+    shrinker.adopt_first(_shorter_runs(shrinker, shrinker.experiment))
+
+
+def _shorter_runs(shrinker: Shrinker, experiment: Experiment) -> list[Experiment]:
+    """Return the experiment up to its first and last evidence, and up to some fractions, the cheapest first."""
+    first_s = shrinker.evidence_times_s()[0]
+    ends_s = {first_s, _last_evidence_s(shrinker)}
+    # Evidence that only the final reads have found does not tell when the damage was done.
+    earliest_s = first_s if first_s < experiment.duration else MIN_DURATION_S
+    ends_s.update(end_s for part in FRACTIONS if (end_s := part * experiment.duration) > earliest_s)
+    runs = [edits.ended_after(experiment, end_s) for end_s in sorted(ends_s)]
+    return [run for run in runs if run.duration < experiment.duration]
+
+
+def _calm(shrinker: Shrinker) -> None:
+    """Shorten the grace period, and make the latency constant, so that one change no longer moves all messages."""
+    experiment = shrinker.experiment
+    if experiment.grace and experiment.grace > MIN_GRACE_S:
+        graces_s = (MIN_GRACE_S, round(experiment.grace / 4, 2))
+        shrinker.adopt_first(with_value(experiment, ("grace",), grace_s) for grace_s in graces_s)
+    shrinker.adopt(with_constant_latency(shrinker.experiment))
+
+
+class _Storm(NamedTuple):
+    """The original run up to its last evidence, with one fault per occurrence. Restaging chooses from these faults."""
+
+    experiment: Experiment
+    first_evidence_s: float
+
+
+def _storm_of(shrinker: Shrinker) -> _Storm:
+    storm = with_single_faults(shrinker.experiment, shrinker.best.recording, keeps_roles=True)
+    return _Storm(edits.ended_after(storm, _last_evidence_s(shrinker)), shrinker.evidence_times_s()[0])
+
+
+def _restage(shrinker: Shrinker, storm: _Storm) -> None:
+    """Adopt the first restaged run that fails, and that is much shorter than the best one."""
+    best = shrinker.experiment
+    if len(best.faults) <= 1:  # Closing the gap before that fault does the same.
+        return
+    experiment = with_value(with_constant_latency(storm.experiment), ("grace",), best.grace)
+    for candidate in _restaged(experiment, storm.first_evidence_s):
+        if candidate.duration < MAX_RESTAGED_LENGTH * best.duration and shrinker.adopt(candidate):
+            _pin(shrinker)
+            return
+
+
+def _restaged(storm: Experiment, first_evidence_s: float) -> Iterator[Experiment]:
+    """Yield runs that begin with the few faults before the end of a storm, or with those around its first evidence."""
+    timed = sorted(filter(edits.start_of, storm.faults), key=edits.start_of)
+    lasting = [fault for fault in storm.faults if not edits.start_of(fault)]
+    before_evidence = sum(edits.start_of(fault) <= first_evidence_s for fault in timed)
+    ends = dict.fromkeys([len(timed), min(len(timed), before_evidence + 1)])
+    for attempt, size, end in product(range(RESTAGED_SEEDS), WINDOWS, ends):
+        if size > end:
+            continue
+        window = timed[end - size : end]
+        start_s = edits.start_of(window[0])
+        lead_s = min(start_s, LEADS_S[attempt % len(LEADS_S)])
+        background = lasting if (attempt + 1) % BACKGROUND_INTERVAL == 0 else []
+        incident = edits.with_faults(storm, [*background, *window])
+        if later := timed[end + 1 :]:  # The rest of the storm is gone, so nothing would happen in its time.
+            incident = edits.ended_after(incident, max(first_evidence_s, edits.start_of(later[0])))
+        candidate = edits.moved(incident, start_s, lead_s)
+        yield edits.with_seed_offset(candidate, attempt)
+
+
+# Removing entries.
+
+
+def _remove_kinds(shrinker: Shrinker) -> None:
+    """Try to do without all faults of one kind, the most frequent first. A storm mixes kinds that no bug needs."""
+    for kind, count in Counter(fault.kind for fault in shrinker.experiment.faults).most_common():
+        if count > 1:
+            others = [fault for fault in shrinker.experiment.faults if fault.kind != kind]
+            shrinker.adopt(edits.with_faults(shrinker.experiment, others))
+
+
+def _remove_entries(shrinker: Shrinker) -> None:
+    """Take all small steps, until none of them changes anything."""
+    before = None
+    while shrinker.best is not before:
+        before = shrinker.best
+        Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(("faults",))
+        _arm_sooner(shrinker)
+        _cut(shrinker)
+        _remove_luck(shrinker)
+        _close_gaps(shrinker)
+        _calm(shrinker)
+        _remove_nodes(shrinker)
+        if not shrinker.experiment.workload.script:
+            _write_script(shrinker)
+        Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(SCRIPT_PATH)
+        Reduction(shrinker.experiment, shrinker.adopt).remove_parts()
+
+
+def _write_script(shrinker: Shrinker) -> None:
+    """Replace the generated load with a script of its operations."""
+    experiment = shrinker.experiment
+    if shrinker.adopt_first(scripted_proposals(experiment, shrinker.best.recording)):
+        return
+    # The run may have become too short for any operation. A script cannot be empty, so it gets one of the original.
+    original = shrinker.original
+    for proposal in islice(scripted_proposals(original.experiment, original.recording), 1):
+        step = edits.starting_at(proposal.workload.script[0], 0)
+        shrinker.adopt(edits.with_script(without_load(experiment), [step]))
+
+
+def _remove_luck(shrinker: Shrinker) -> None:
+    """Try to do without each fault under other seeds, because a fault may be needed only to move the dice."""
+    experiment = shrinker.experiment
+    if not has_random_messages(experiment):
+        return
+    smaller = list(edits.without_each_fault(experiment))
+    if (constant := with_constant_latency(experiment)) != experiment:
+        smaller.insert(0, constant)
+    shrinker.adopt_first(edits.with_seed_offset(*pair) for pair in product(smaller, range(LUCKY_SEEDS)))
+
+
+def _arm_sooner(shrinker: Shrinker) -> None:
+    """Let each trigger wait from the start of the run. It then still fires if another change makes the run faster."""
+    for number, fault in enumerate(shrinker.experiment.faults):
+        if fault.when and fault.at:
+            shrinker.adopt(with_value(shrinker.experiment, ("faults", number, "at"), None))
+
+
+def _close_gaps(shrinker: Shrinker) -> None:
+    """Shorten each idle time between two entries, from the first to the last."""
+    for index in range(len(edits.start_times(shrinker.experiment)) - 1):
+        experiment = shrinker.experiment
+        start_s, end_s = edits.start_times(experiment)[index : index + 2]
+        if end_s - start_s <= MAX_KEPT_GAP_S:
+            continue
+        gaps_s = [gap_s for gap_s in GAPS_S if gap_s < (end_s - start_s) * 2 / 3]  # A smaller gain is not worth a run.
+        shrinker.adopt_first(edits.moved(experiment, end_s, start_s + gap_s) for gap_s in gaps_s)
+
+
+def _remove_nodes(shrinker: Shrinker) -> None:
+    """Try the default number of nodes, unless the crashes could then hit more nodes than the pattern tolerates."""
+    experiment = shrinker.experiment
+    nodes = experiment.system.nodes
+    crash_count = sum(isinstance(fault, Crash) for fault in experiment.faults)
+    is_fair = crash_count <= 1 or "crash-all" in subject_of(experiment).tolerates
+    if isinstance(nodes, int) and nodes > DEFAULT_NODES and is_fair:
+        shrinker.adopt(with_value(experiment, ("system", "nodes"), DEFAULT_NODES))
+
+
+def _replace_chance(shrinker: Shrinker) -> None:
+    """Name the messages that chance has hit, unless there are so many that chance is the shorter explanation."""
+    by_chance = shrinker.best
+    if not has_random_messages(by_chance.experiment):
+        return
+    # The chance of `[network]` outlasts `duration`, but a fault does not. So the run may have to be longer.
+    experiment = by_chance.experiment
+    longer = with_value(experiment, ("duration",), max(experiment.duration, shrinker.evidence_times_s()[-1]))
+    is_shorter = False
+    try:
+        if shrinker.adopt_first(with_single_messages(each, by_chance.recording) for each in (experiment, longer)):
+            _remove_entries(shrinker)
+            is_shorter = len(shrinker.experiment.faults) <= max(FEW_FAULTS, len(experiment.faults))
+    finally:  # The work may run out while hundreds of these faults are left.
+        if not is_shorter:
+            shrinker.best = by_chance
