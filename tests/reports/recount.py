@@ -257,7 +257,7 @@ COUNTS = {
     "key still divergent across replicas": lambda run: _with_several_values(read.result for read in run.final("read")),
     "read in violation of read-your-writes": lambda run: run.reads_behind("write", of_same_client=True),
     "read in violation of monotonic reads": lambda run: run.reads_behind("read", of_same_client=True),
-    "response with an overwritten value": lambda run: run.reads_behind("read", of_same_client=False),
+    "response with an outdated value": lambda run: run.reads_behind("read", of_same_client=False),
     "response impossible in any order of the operations": Recount.has_no_valid_order,
     # This is only an upper bound. tests/analysis/checks/isolation tests the anomalies themselves.
     "transaction involved in .*": Recount.transactions_on_shared_keys,

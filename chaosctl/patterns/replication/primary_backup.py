@@ -146,7 +146,7 @@ class Discarded(Event):
     writes: int
     values: list[tuple[str, Any]]
 
-    caption = "discards {writes} writes"
+    caption = "discards {writes} of its writes"
 
 
 # The servers.

@@ -30,7 +30,11 @@ def render(document: ShrinkDocument, *, show_changes: bool = False) -> str:
 
 def _simulation_lines(document: ShrinkDocument) -> Iterator[str]:
     runs = f"{document['runs']:,} {plural(document['runs'], 'run')}"
-    yield f"Shrunk to {_size_text(document['after'])}, from {_size_text(document['before'])}, in {runs}."
+    before, after = document["before"], document["after"]
+    if after["faults"] < before["faults"] or after["operations"] < before["operations"]:
+        yield f"Shrunk to {_size_text(after)}, from {_size_text(before)}, in {runs}."
+    else:
+        yield f"Found nothing smaller than {_size_text(before)} in {runs}."
     if document["is_cut_short"]:
         yield "Shrinking stopped early, so this is only the smallest run so far."
     if document["is_regression_test"]:

@@ -169,7 +169,8 @@ def _overlap_of_leaders(run: StoredRun) -> list[SummaryRow]:
     if overlap.value and (is_election or info.has_real_programs):
         length = format_measured(overlap, "s", at_least="at least")
         return [SummaryRow(CONSISTENCY, f"two nodes claimed to be leader for {length}")]
-    if is_election and not overlap.is_lower_bound:  # "At least 0 s" would not rule out an overlap.
+    # "At least 0 s" does not rule out an overlap. Below "2 leaders elected in term 2", the row would seem to deny it.
+    if is_election and not overlap.is_lower_bound and not failed_checks(run):
         return [SummaryRow(CONSISTENCY, "never two leaders at once")]
     return []
 

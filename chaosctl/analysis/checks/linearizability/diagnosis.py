@@ -70,7 +70,7 @@ def explain_violation(
         )
 
     unit, effect = (
-        ("response", "with an overwritten value")
+        ("response", "with an outdated value")
         if diagnosis.overwrite
         else ("response", "impossible in any order of the operations")
     )
