@@ -93,7 +93,7 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         loss = page.wait_for_text("#forecast", r"\d+ acknowledged [^.,]*")[0]
         page.click("#finish")
         page.wait_for_text("#command", "chaosctl run --simulate split-brain-played.toml")
-        page.wait_for_text("#report", "discards its divergent entries")
+        page.wait_for_text("#report", "discards divergent entries")
         code, report = player.result()
     assert code == 1
     assert loss in report

@@ -207,7 +207,7 @@ expect.thresholds = [{ metric = "availability", min = "99%" }]
 def test_reports_draw_an_operation_that_missed_it_and_not_the_election():
     Path("crash.toml").write_text(LEADER_CRASH)
     screen = CliRunner().invoke(app, ["run", "--simulate", "crash.toml"]).stdout
-    diagram = screen.split("\n\n")[-2]
+    *_, diagram, _commands, _verdict = screen.split("\n\n")
     assert "which was down" in " ".join(screen.split())
     assert "net-timeout" in diagram
     assert "vote" not in diagram.replace("voter", "")

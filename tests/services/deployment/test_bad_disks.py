@@ -67,7 +67,7 @@ def error(mode, duration="800ms"):
 @pytest.mark.parametrize(
     ("behaviour", "expected"),
     [
-        ("ignores", "fail: set-full"),
+        ("ignores", "fail: durability"),
         ("exits", "pass"),
         long("exits-late", "pass"),
         long("refuses", "pass"),
@@ -84,10 +84,10 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
 @pytest.mark.parametrize(
     ("behaviour", "expected", "is_stepwise"),
     [
-        ("retries", "fail: set-full", False),
-        long("ignores", "fail: set-full", False),
+        ("retries", "fail: durability", False),
+        long("ignores", "fail: durability", False),
         long("exits", "pass", False),
-        long("ignores", "fail: set-full", True),
+        long("ignores", "fail: durability", True),
         long("refuses", "pass", True),
     ],
 )
@@ -125,10 +125,10 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
 @pytest.mark.parametrize(
     ("how", "behaviour", "verdict", "words"),
     [
-        ("flip", "ignores", "fail: set-full", "n2's file log has a bit flipped at offset"),
+        ("flip", "ignores", "fail: durability", "n2's file log has a bit flipped at offset"),
         ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
-        long("truncate", "ignores", "fail: set-full", "n2's file log is truncated to"),
-        long("remove", "ignores", "fail: set-full", "n2's file log is removed"),
+        long("truncate", "ignores", "fail: durability", "n2's file log is truncated to"),
+        long("remove", "ignores", "fail: durability", "n2's file log is removed"),
         long("flip", "exits", "pass", "n2 stayed down"),
         long("remove", "exits", "pass", "n2 stayed down"),
         long("flip", "hangs", "pass", "n2 stayed down"),
