@@ -50,7 +50,7 @@ def test_the_system_is_down_for_a_whole_partition_unless_a_side_goes_on(system, 
         """,
         exit_code=0 if who_goes_on else 1,
     )
-    assert (f" s for {who_goes_on} " in text) == bool(who_goes_on)
+    assert bool(re.search(rf"( s|no outage seen) for {who_goes_on} ", text)) == bool(who_goes_on)
     assert ("majority" in text) == (who_goes_on == "the majority")
 
 

@@ -195,7 +195,7 @@ def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
     builder = degraded(lambda at_ms: 1000 <= at_ms < 1500 or (1500 <= at_ms < 2500 and at_ms % 100 == 60))
     assert lines_of(store(builder, PASS))[1:3] == [
         "1000 clients see an outage of 0.50 s",
-        "1502 79 % of operations succeed until 2.500 s",
+        "1500 80 % of operations succeed until 2.500 s",
     ]
 
 

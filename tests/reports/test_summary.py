@@ -53,7 +53,7 @@ def test_sides_do_not_hide_other_faults(store):
 def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
     """Ten operations wait for the end of a pause: 1001 ms, 901 ms and so on. The pause itself has no latency."""
     builder = RunBuilder(timeout=2).fault(FAULT_START_MS, FAULT_END_MS, "pause", targets=["n1"])
-    for at_ms in range(0, 3000, 100):
+    for at_ms in range(0, builder.recording.info.end_ns // 1_000_000, 100):
         builder.call(at_ms, took_ms=FAULT_END_MS + 1 - at_ms if FAULT_START_MS <= at_ms < FAULT_END_MS else 2)
     threshold = {"metric": "availability", "min": 0.99, "value": 1, "samples": 30, "result": "pass"}
     summary = summary_of(store(builder, PASS | {"thresholds": [threshold]}))
@@ -69,8 +69,8 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
 @pytest.mark.thorough
 def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
     downtime = summary_of(store(run_with_isolated_node(), PASS)).downtime
-    assert downtime.value.startswith("no outage seen (resolution 0.0")
-    assert " for the majority, 1.00 s for the clients of n" in downtime.value
+    assert downtime.value.startswith("no outage seen for the majority (resolution 0.0")
+    assert " s), 1.00 s for the clients of n" in downtime.value
 
 
 @pytest.mark.thorough

@@ -29,7 +29,7 @@ NEARBY_INTERVALS = 20
 """The rate at some time is taken from so many intervals between requests, because stages change it."""
 
 
-class Series:
+class RequestSeries:
     """Some requests, such as all writes, with their gaps and their streaks."""
 
     def __init__(self, demand: Demand, calls: Sequence[Call]) -> None:

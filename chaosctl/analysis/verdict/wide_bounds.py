@@ -35,8 +35,8 @@ A closer value would need an absurd rate, and values vary by more than this anyw
 """
 
 
-class Explanation(NamedTuple):
-    """Two sentences of a threshold's result."""
+class WideBounds(NamedTuple):
+    """Why two bounds leave a threshold undecided, and what to change."""
 
     why: str
     advice: str
@@ -44,7 +44,7 @@ class Explanation(NamedTuple):
 
 def explain_wide_bounds(
     threshold: Threshold, measured: MeasuredValue, metrics: RunMetrics, recording: Recording
-) -> Explanation:
+) -> WideBounds:
     """Explain a threshold that lies between the bounds of its `measured` value."""
     demand = demand_of(recording)
     low_s, high_s = measured.bounds
@@ -63,10 +63,10 @@ def explain_wide_bounds(
 
     advice = _rate_advice(threshold, value_s, high_s - low_s, demand)
     if not measured.bound_f:
-        return Explanation(f"Too few requests to tell: {lasted}.", advice)
+        return WideBounds(f"Too few requests to tell: {lasted}.", advice)
     if main_f := _main_kind_that_meets(threshold, measured, metrics, demand):
         advice = f'To limit only the main operation, add "for {main_f}" after the limit. To limit all: {advice}'
-    return Explanation(f'Too few "{measured.bound_f}" requests to tell: {lasted}.', advice)
+    return WideBounds(f'Too few "{measured.bound_f}" requests to tell: {lasted}.', advice)
 
 
 def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> list[OutageEstimate]:
@@ -81,7 +81,7 @@ def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: 
 
 def _what_no_rate_cures(
     too_wide: Sequence[OutageEstimate], limit_s: float, lasted: str, demand: Demand
-) -> Explanation | None:
+) -> WideBounds | None:
     """Return an explanation if a pause of the load or a slow response keeps one of these gaps above the limit."""
     for estimate in too_wide:
         proven_s = total_length_ns([estimate.at_least]) / NS_PER_S
@@ -89,13 +89,13 @@ def _what_no_rate_cures(
             start_ns, end_ns = pause
             if proven_s + (end_ns - start_ns) / NS_PER_S > limit_s:
                 why = f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s: {lasted}."
-                return Explanation(why, "A higher rate will not help, so keep the load going in that time.")
+                return WideBounds(why, "A higher rate will not help, so keep the load going in that time.")
         if success := _first_success_sent_in(estimate, demand):
             _, proven_until_ns = estimate.at_least
             waited_s = (estimate.latest_end_ns - max(success.sent_ns, proven_until_ns)) / NS_PER_S
             if proven_s + waited_s > limit_s:
                 why = f"Slow responses leave it open, as one took {success.elapsed_ns / NS_PER_S:.2f} s: {lasted}."
-                return Explanation(why, "A higher rate will not help. Raise the limit, or limit the latency instead.")
+                return WideBounds(why, "A higher rate will not help. Raise the limit, or limit the latency instead.")
     return None
 
 

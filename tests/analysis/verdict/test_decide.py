@@ -75,7 +75,7 @@ def test_an_expected_failure_says_what_was_not_as_expected(events, count, violat
     verdict = with_elections(RecordingBuilder(events), count, verdict="fail", violates=violates)
     assert verdict.exit_code == exit_code
     assert verdict.why.endswith(ending)
-    assert "Also failed" not in verdict.why
+    assert "not listed" not in verdict.why
 
 
 @pytest.mark.parametrize(("events", "exit_code", "reason_count"), [(ONE_LEADER, 4, 1), (TWO_LEADERS, 0, 0)])

@@ -396,7 +396,7 @@ def test_cap_is_one_picture():
     first_screen = render(document, ASCII, 80).splitlines()[:24]
     unserved, served = (line for line in first_screen if line.startswith("  minority side"))
     assert ("0" in unserved, "#" in unserved, "0" in served, "#" in served) == (True, False, False, True)
-    assert re.search(r"downtime, minority side +1\.5\d* s +under", render(document, ASCII, 80))
+    assert re.search(r"downtime, minority side +1\.5\d* s +none seen", render(document, ASCII, 80))
 
 
 @pytest.mark.thorough
