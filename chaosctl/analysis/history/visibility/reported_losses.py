@@ -108,11 +108,15 @@ def _fill_in_unmerged(writes: list[Write], reads: list[Read], replacements: list
     For example, A, B and C are acknowledged, and C has replaced A. The mask of C is 0b101, so a later read that returns
     only C lacks 0b010, which is B.
     """
+    replacements_by_key, reads_by_key = defaultdict(list), defaultdict(list)
+    for event in replacements:
+        replacements_by_key[str(event.key)].append(event)
+    for read in reads:
+        reads_by_key[read.key].append(read)
+
     for key, key_writes in acknowledged_by_key(writes).items():
-        ancestors = _ancestor_masks(key_writes, [event for event in replacements if str(event.key) == key])
-        for read in reads:
-            if read.key != key:
-                continue
+        ancestors = _ancestor_masks(key_writes, replacements_by_key[key])
+        for read in reads_by_key[key]:
             read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
             earlier_count = count_acknowledged_before(key_writes, read.call)
             absent_mask = (1 << earlier_count) - 1  # At first, all earlier writes.
