@@ -37,7 +37,7 @@ HINTS = {
         [ISOLATE, send("n2", "write", [0, 1]), 500, send("n1", "read", 0), 700], "pass", {"with an AP store": "fail"}
     ),
     "raft": Hint(
-        [PlayerCommand("isolate", ["leader"]), send("leader", "write", [0, 1]), 900, HEAL, 500],
+        [PlayerCommand("isolate", ["leader"]), send("leader", "write", [0, 1]), 500, HEAL, 500],
         "pass",
         {"with an AP store": "pass"},
     ),

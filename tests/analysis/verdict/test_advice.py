@@ -61,6 +61,7 @@ WORKERS = experiment_with("leader-workers")
 FIRST_DECISION = {"when": {"point": "transaction-manager.decision:pre"}, "restart_after": "50ms"}
 CRASH = {"kind": "crash", "target": "n1"}
 SHORT_ELECTION_TIMEOUTS = ("system.options.election_timeout_min=20ms", "system.options.election_timeout_max=25ms")
+ACCEPTS_CONFLICTS = 'expect.thresholds=["lost-writes <= 100"]'
 LOSSY = ("workload.rate=50", "network.loss=30%", 'network.latency={ distribution = "exponential", mean = "2ms" }')
 LOSS = {"kind": "loss", "at": "601ms"}
 
@@ -78,7 +79,7 @@ PROVOCATIONS = {
     "slow disk": (STORE, "workload.timeout=10ms", "workload.rate=5", "disk.sync=80ms", "workload.options.reads=0"),
     "short timeouts of nodes": (RAFT, "network.latency=30ms", *SHORT_ELECTION_TIMEOUTS),
     "fault during start-up": (RAFT, "duration=300ms", "workload.rate=100", with_faults(CRASH | {"at": "30ms"})),
-    "short settle": ("eventual/partition", "settle=1ms", "grace=1ms", "duration=1200ms", "expect.thresholds=[]"),
+    "short settle": ("eventual/partition", "settle=1ms", "grace=1ms", "duration=1200ms", ACCEPTS_CONFLICTS),
     "lossy network": (experiment_with("outbox"), "duration=150ms", "grace=100ms", "seed=1", *LOSSY),
     "check that does not fit": (STORE, 'expect.checks=["soft-state-bounded"]'),
     "late trigger": (BANK, with_faults(CRASH | {"when": {"message": "commit", "nth": 900}, "restart_after": "50ms"})),

@@ -36,7 +36,7 @@ def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     run = replace(simulated(RUNS[term]), folder=Path("run"))  # A long path would take a second row.
     text = first_screen(run)
     assert re.search(".*".join(POINTS[term]), text, re.DOTALL), text
-    assert len(text.splitlines()) <= (23 if run.verdict.verdict == "pass" else 48)  # A failure has its whole incident.
+    assert len(text.splitlines()) <= (23 if run.verdict.verdict == "pass" else 50)  # A failure has its whole incident.
     assert "no fault starts" not in text
 
 
