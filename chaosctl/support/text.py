@@ -4,6 +4,7 @@ Anything that a node or a user wrote goes through `printable` before it is shown
 node's output could control the terminal.
 """
 
+import math
 import re
 import shlex
 import shutil
@@ -143,3 +144,9 @@ def abbreviate(names: Sequence[str]) -> str:
     hidden_count = len(names) - MAX_NAMES_SHOWN
     shown = ", ".join(names[:MAX_NAMES_SHOWN])
     return f"{shown} and {hidden_count} more" if hidden_count > 0 else shown
+
+
+def bounds_in_hundredths(low: float, high: float) -> tuple[str, str]:
+    """Return two bounds with two decimals, rounded outwards so that they still contain the truth."""
+    hundredths = round(100 * high, 6)  # Or 0.07 would become 0.08, because 100 * 0.07 is slightly above 7.
+    return f"{math.floor(100 * low) / 100:.2f}", f"{math.ceil(hundredths) / 100:.2f}"

@@ -6,7 +6,6 @@ cures only the last two: slow responses, a pause of the load, a rare kind of ope
 
 from collections import Counter
 from collections.abc import Sequence
-from math import ceil, floor
 from typing import NamedTuple
 
 from chaosctl.analysis.history.calls import Call
@@ -20,6 +19,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.streaks import pause_within
 from chaosctl.analysis.verdict.margins import slice_of
 from chaosctl.experiment.model import Threshold
+from chaosctl.support.text import bounds_in_hundredths
 from chaosctl.support.units import NS_PER_S, round_rate
 
 RATE_HEADROOM = 4
@@ -48,10 +48,10 @@ def explain_wide_bounds(
     """Explain a threshold that lies between the bounds of its `measured` value."""
     demand = demand_of(recording)
     low_s, high_s = measured.bounds
-    at_most = f"{ceil(round(100 * high_s, 6)) / 100:.2f} s"
-    lasted = f"it lasted between {floor(100 * low_s) / 100:.2f} and {at_most}"
+    at_least, at_most = bounds_in_hundredths(low_s, high_s)
+    lasted = f"it lasted between {at_least} and {at_most} s"
     if not measured.value and threshold.metric == "downtime":
-        lasted = f"no outage was seen, but one of up to {at_most} could have gone unnoticed"
+        lasted = f"no outage was seen, but one of up to {at_most} s could have gone unnoticed"
 
     value_s = measured.value or 0
     if threshold.max:

@@ -80,8 +80,12 @@ def outline_of(whole: Diagram | None, all_facts: list[Fact], nodes: Sequence[str
         wall = Wall(sum(name in names for name, _ in whole.lifelines[: wall.position]), wall.partition)
 
     told_events = {step.topic for step in whole.key_steps if isinstance(step, Note)}
-    facts = [fact for fact in all_facts if fact.event_name not in told_events]
-    facts = [fact for fact in facts if not _interrupts(fact, whole.key_steps)]
+    facts = []
+    for fact in all_facts:
+        if fact.event_name in told_events:
+            continue
+        if not _interrupts(fact, whole.key_steps):
+            facts.append(fact)
     steps = [*whole.key_steps, *(_as_note(fact, names) for fact in facts)]
     diagram = replace(whole, lifelines=lifelines, steps=steps, wall=wall)
     return Outline(diagram, list(_lines(diagram, facts)))

@@ -19,7 +19,7 @@ from chaosctl.analysis.history.files.findings import ThresholdResult
 from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue
 from chaosctl.analysis.history.files.search_documents import ColumnValue
 from chaosctl.analysis.history.phases import MAJORITY, MINORITY, side_label
-from chaosctl.support.text import with_unit
+from chaosctl.support.text import bounds_in_hundredths, with_unit
 from chaosctl.support.units import NS_PER_S
 
 SLICE_LABELS = {
@@ -176,8 +176,8 @@ def with_uncertainty(
 
 def upper_bound_text(upper_bound_s: float, bound_f: str = "") -> str:
     """Return "0.16 s", rounded up, with the kind of operation on which the bound rests, if it rests on one."""
-    text = f"{math.ceil(round(100 * upper_bound_s, 6)) / 100:.2f} s"
-    return f'{text} for "{bound_f}"' if bound_f else text
+    _, at_most = bounds_in_hundredths(0, upper_bound_s)
+    return f'{at_most} s for "{bound_f}"' if bound_f else f"{at_most} s"
 
 
 def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
@@ -195,7 +195,8 @@ def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
                 matters = True
     if not matters:
         return ""
-    text = f"{math.floor(100 * low) / 100:.2f} to {upper_bound_text(high)}"
+    at_least, at_most = bounds_in_hundredths(low, high)
+    text = f"{at_least} to {at_most} s"
     return f'{text} (upper bound from "{measured.bound_f}")' if measured.bound_f else text
 
 
