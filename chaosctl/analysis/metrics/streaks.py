@@ -26,7 +26,11 @@ MIN_MISSED = 3
 """It takes so many requests in a row to show an outage, or a new latency. Even a healthy system loses one or two."""
 
 NEARBY_INTERVALS = 20
-"""The rate at some time is taken from so many intervals between requests, because stages change it."""
+"""The rate at some time is taken from so many intervals between requests, because stages change it.
+
+The mean of n random intervals is off by about 1 / sqrt(n), so here by 22 %. The number is a choice, not a derivation.
+It cannot change a gap, so it never turns a verdict into `pass` for an upper limit.
+"""
 
 
 class RequestSeries:

@@ -65,7 +65,10 @@ def explain_wide_bounds(
     if not measured.bound_f:
         return WideBounds(f"Too few requests to tell: {lasted}.", advice)
     if main_f := _main_kind_that_meets(threshold, measured, metrics, demand):
-        advice = f'To limit only the main operation, add "for {main_f}" after the limit. To limit all: {advice}'
+        advice = (
+            f'If only "{main_f}" matters, add "for {main_f}" after the limit, which this run would meet. '
+            f"Otherwise the run needs more requests. {advice}"
+        )
     return WideBounds(f'Too few "{measured.bound_f}" requests to tell: {lasted}.', advice)
 
 
@@ -88,14 +91,21 @@ def _what_no_rate_cures(
         if pause := pause_within(estimate.at_most, demand, len(demand.calls)):
             start_ns, end_ns = pause
             if proven_s + (end_ns - start_ns) / NS_PER_S > limit_s:
-                why = f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s: {lasted}."
-                return WideBounds(why, "A higher rate will not help, so keep the load going in that time.")
+                why = (
+                    f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s, "
+                    f"so chaosctl cannot tell whether the system was up: {lasted}."
+                )
+                return WideBounds(why, "A higher rate would not fill that pause, so remove it from the load.")
         if success := _first_success_sent_in(estimate, demand):
             _, proven_until_ns = estimate.at_least
             waited_s = (estimate.latest_end_ns - max(success.sent_ns, proven_until_ns)) / NS_PER_S
             if proven_s + waited_s > limit_s:
-                why = f"Slow responses leave it open, as one took {success.elapsed_ns / NS_PER_S:.2f} s: {lasted}."
-                return WideBounds(why, "A higher rate will not help. Raise the limit, or limit the latency instead.")
+                why = (
+                    f"Slow responses leave this undecided: {lasted}. One took {success.elapsed_ns / NS_PER_S:.2f} s, "
+                    "and a client cannot tell whether the system was down or only slow in that time."
+                )
+                advice = "A higher rate will not help. To limit how long clients wait, set a threshold on latency-max."
+                return WideBounds(why, advice)
     return None
 
 

@@ -40,7 +40,7 @@ def _simulation_lines(document: ShrinkDocument) -> Iterator[str]:
     if document["is_regression_test"]:
         yield "This file fails until the bug is fixed, so you can keep it as a regression test:"
     else:
-        yield "This file repeats the failure. It may be too short for even a correct system to pass:"
+        yield "This file repeats the failure. It is no regression test, because a correct system may not pass it:"
     yield "  " + rerun_command(document["file"], "--simulate")
 
 
