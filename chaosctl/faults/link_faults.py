@@ -272,8 +272,11 @@ class LinkFault(Fault):
             is_everywhere = set(hit.sources) == set(names.all_nodes)
             return " between nodes" if is_everywhere else f" between {name_nodes(hit.sources)}"
         match = self.match or Match()
-        source = name_nodes(hit.sources) or _name_in_match(match.source, names)
-        dest = name_nodes(hit.dests) or _name_in_match(match.dest, names)
+        # What a node sends to itself does not pass the network.
+        sources = [node for node in hit.sources if [node] != list(hit.dests)]
+        dests = [node for node in hit.dests if [node] != list(hit.sources)]
+        source = name_nodes(sources) or _name_in_match(match.source, names)
+        dest = name_nodes(dests) or _name_in_match(match.dest, names)
         if source or dest:
             from_source = f" from {source}" if source else ""
             to_dest = f" to {dest}" if dest else ""

@@ -464,13 +464,15 @@ def sides_of(blocked: Collection[tuple[str, str]], all_nodes: Sequence[str]) -> 
 def _direction_phrase(cuts: list[list[str]], names: Names) -> str:
     """Return a phrase such as " from n1 to n2".
 
-    If one end is a single node and the other end is all the other nodes, we name only the single node: " from n1".
+    If one end is a single node and the other end is all the other nodes, we name only the single node. Clients are no
+    peers, and still reach it: " from n1 to its peers".
     """
     senders = names.in_order({source for source, _ in cuts})
     receivers = names.in_order({dest for _, dest in cuts})
     involves_all = set(names.all_nodes) <= {*senders, *receivers}
     is_from_all_others = involves_all and len(receivers) == 1 and len(senders) > 1
     is_to_all_others = involves_all and len(senders) == 1 and len(receivers) > 1
-    source = "" if is_from_all_others else f" from {names.of(senders)}"
-    dest = "" if is_to_all_others else f" to {names.of(receivers)}"
-    return source + dest
+    if is_from_all_others:
+        return f" to {names.of(receivers)} from its peers"
+    dest = "its peers" if is_to_all_others else names.of(receivers)
+    return f" from {names.of(senders)} to {dest}"

@@ -136,7 +136,7 @@ class Notes:
             return None
         subject = row.fault.noun_phrase()
         others = [each for each in self._faults.values() if each is not fault and each.row.kind == row.kind]
-        if any(each.start_ns < row.time < each.end_ns for each in others):
+        if any(each.start_ns <= row.time < each.end_ns for each in others):
             subject += f" that began at {time_text(fault.start_ns)}"
         text = printable(f"{subject[0].upper()}{subject[1:]} {row.fault.end_verb}{by_whom}")
         return Note(time_ns=row.time, text=text, kind="recovery", rank=rank)
