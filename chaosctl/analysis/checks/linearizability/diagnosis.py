@@ -61,6 +61,8 @@ def explain_violation(
     diagnosis = _Diagnosis(operations, model, result)
     blamed = diagnosis.blamed
     why = _why_invalid(key, calls[blamed.number], blamed, diagnosis.overwrite)
+    if diagnosis.overwrite is None and blamed.number != diagnosis.last_answered.number:
+        why += f" It contradicts a later one: {call_text(calls[diagnosis.last_answered.number], key)}."
     evidence = [_call_evidence(key, calls[number], diagnosis.end_row) for number in diagnosis.numbers_to_show()]
     violation = violated(why, *evidence, involved=len(diagnosis.involved))
     counterexample = diagnosis.counterexample(key, calls)

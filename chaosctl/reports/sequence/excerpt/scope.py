@@ -184,11 +184,12 @@ def _cited_calls(recording: Recording, check: CheckResult) -> list[Call]:
         missed, stuck = check.contradiction.missed, check.contradiction.stuck
         others = check.contradiction.involved[-MAX_INVOLVED:]
         if missed is None:
-            cited = [*others, stuck, check.contradiction.until]
+            cited = [*others, stuck]
         elif _is_confirmed_before(by_row.get(missed), by_row.get(stuck)):
             cited = [missed, stuck]
         else:
             cited = [missed, *others, stuck]
+        cited.append(check.contradiction.until)  # Up to this response, which may be a later one, the history is valid.
     elif check.cycle is not None:
         cited = [step.before for step in check.cycle.steps[:MAX_PIECES]]
     else:

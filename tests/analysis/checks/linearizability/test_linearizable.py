@@ -155,7 +155,8 @@ def test_a_stale_read_is_explained():
         # All later reads agree with the last one: the first is the stale one.
         (
             "0-20 write 1; 10-30 write 2; 40-50 read 1; 60-70 read 2; 80-90 read 2",
-            "No valid order of the operations explains this response: c2 read 1 through n1.",
+            "No valid order of the operations explains this response: c2 read 1 through n1. "
+            "It contradicts a later one: c3 read 2 through n1.",
             ["2"],
             ["c1 wrote 2 through n1 at 0.030 s"],
         ),
