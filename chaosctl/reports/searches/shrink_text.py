@@ -2,7 +2,7 @@
 
 The report of the smallest simulation follows this text, so a few lines are enough:
 
-    Shrunk to 1 fault and 2 operations, from 39 faults and 50 operations, in 84 runs.
+    Shrunk to 1 fault and 2 operations (plus any final reads), from 39 faults and 50 operations, in 84 runs.
     This file fails until the bug is fixed, so you can keep it as a regression test:
       chaosctl run --simulate results/tcc-no-suspension/shrink/seed-1.toml
 
@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.history.files.search_documents import RunSize, ShrinkDocument
 from chaosctl.reports.wording.commands import rerun_command
-from chaosctl.support.text import plural, printable
+from chaosctl.support.text import plural, printable, shell_argument
 
 MAX_ENTRIES = 6
 """How many of the removed entries of each list are shown."""
@@ -32,11 +32,12 @@ def _simulation_lines(document: ShrinkDocument) -> Iterator[str]:
     runs = f"{document['runs']:,} {plural(document['runs'], 'run')}"
     before, after = document["before"], document["after"]
     if after["faults"] < before["faults"] or after["operations"] < before["operations"]:
-        yield f"Shrunk to {_size_text(after)}, from {_size_text(before)}, in {runs}."
+        yield f"Shrunk to {_size_text(after)} (plus any final reads), from {_size_text(before)}, in {runs}."
     else:
-        yield f"Found nothing smaller than {_size_text(before)} in {runs}."
+        yield f"Found nothing smaller in {runs}. The file has {_size_text(after)} (plus any final reads)."
     if document["is_cut_short"]:
-        yield "Shrinking stopped early, so this is only the smallest run so far."
+        yield "Shrinking stopped early, so this is only the smallest run so far. This command takes more time:"
+        yield f"  chaosctl shrink {printable(shell_argument(document['file']))}"
     if document["is_regression_test"]:
         yield "This file fails until the bug is fixed, so you can keep it as a regression test:"
     else:

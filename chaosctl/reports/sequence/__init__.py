@@ -17,4 +17,5 @@ Start at `of_run.diagram_of`. A diagram is made in four stages:
 4. `text` and `html.sequence` draw the rows.
 
 A `counterexample` of the model checker needs no choice, because each of its steps gets a row.
+Nor does the `trace` of a shrunk run, which the terminal shows.
 """

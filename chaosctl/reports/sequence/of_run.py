@@ -26,6 +26,7 @@ from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.sequence import trace
 from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiagram
 from chaosctl.reports.sequence.diagram import FAR_CLIENT, Diagram, Lifeline, Wall
@@ -38,8 +39,10 @@ from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage
+from chaosctl.reports.sequence.tracing import MAX_ENTRIES, entries_between
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import printable
+from chaosctl.support.units import END_OF_TIME
 
 MAX_NODES = 7
 
@@ -67,6 +70,49 @@ def diagram_of(run: StoredRun) -> Diagram | None:
     if not diagram.lifelines or not diagram.steps:
         return None
     return _with_violation(diagram, failure, recording.info) if failure else diagram
+
+
+def trace_of(run: StoredRun) -> Diagram | None:
+    """Return the trace of a shrunk simulation that has failed a check (trace.py), and None for any other run."""
+    recording, info = run.recording, run.recording.info
+    is_shrunk = run.experiment.generated.is_shrunk and info.setup.is_simulated and not info.setup.is_counterexample
+    if not is_shrunk or not failed_checks(run):
+        return None
+    try:
+        entries = entries_between(recording, 0, END_OF_TIME, may_skip=False)
+        if len(entries) >= MAX_ENTRIES:  # Shrinking has not got far, and the entries may end before the evidence.
+            return None
+        tracer = trace.TraceSteps(run, entries, _of_one_incident(run))
+        drawn = []
+        for entry in entries:
+            drawn += _showing(entry, tracer.steps_of(entry))
+    except BadInput:  # `diagram_of` reports the damaged log.
+        return None
+    names = [CLIENT, *info.nodes]
+    steps = [step for _, step in _in_drawing_order(drawn, entries)]
+    return Diagram(
+        lifelines=[Lifeline(name, _roles_of(name, set(), info)) for name in names],
+        steps=trace.fitted(list(_on_lifelines(steps, names))),
+        caption=trace.CAPTION,
+        faults=Phases.of(recording).faults,
+        terms=terms_of(recording),
+        is_whole=True,
+    )
+
+
+def _of_one_incident(run: StoredRun) -> list[CheckResult]:
+    """Return the gravest failed check, and the others unless they name another incident of its kind.
+
+    A broken rule of the protocol is often the bug itself, and the gravest check sees only its consequence.
+    """
+    checks = list(failed_checks(run).values())
+    told = checks[0].incident
+    kept = []
+    for check in checks:
+        is_of_another = told and check.incident and check.incident.kind == told.kind and check.incident != told
+        if not is_of_another:
+            kept.append(check)
+    return kept
 
 
 class _Failure(NamedTuple):
@@ -131,8 +177,7 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
     partition = excerpt.scope.partition
     far_side = partition.row.groups[1] if partition else ()
 
-    restarts = {(event.node, event.row.time): event.row for event in excerpt.logs.events if _is_restart(event.row)}
-    drawn = sorted(_steps_of(recording, excerpt, far_side), key=partial(_drawing_order, restarts))
+    drawn = _in_drawing_order(_steps_of(recording, excerpt, far_side), excerpt.logs.entries)
     steps = [step for _, step in drawn]
     priorities = Priorities(recording, excerpt, drawn)
     lifelines = _lifelines(recording, steps, far_side)
@@ -217,6 +262,12 @@ def _steps_of_operations(recording: Recording, excerpt: Excerpt, arrows: Arrows)
         if call.invoked.index in causing:
             steps[call.invoked.index] = DrawnStep(call.invoked, arrows.of_invocation(call))
     return steps
+
+
+def _in_drawing_order(drawn: Iterable[DrawnStep], entries: Sequence[Entry]) -> list[DrawnStep]:
+    events = [entry.row for entry in entries if isinstance(entry, Emitted)]
+    restarts = {(row.node, row.time): row for row in events if _is_restart(row)}
+    return sorted(drawn, key=partial(_drawing_order, restarts))
 
 
 def _is_restart(row: EventRow) -> bool:

@@ -139,11 +139,11 @@ def condense(steps: Iterable[Step]) -> list[Step]:
     return _rank_repeats(_count_retries(join(steps)))
 
 
-def join(steps: Iterable[Step]) -> list[Step]:
-    """Put the steps in order, and join equal ones of several nodes."""
+def join(steps: Iterable[Step], within_ns: int = MAX_JOINED_NS) -> list[Step]:
+    """Put the steps in order, and join equal ones of several nodes that are at most this far apart."""
     rows: list[Step] = []
     for step in _in_causal_order(steps):
-        _add_step(rows, step)
+        _add_step(rows, step, within_ns)
     return rows
 
 
@@ -172,12 +172,12 @@ def _in_causal_order(steps: Iterable[Step]) -> list[Step]:
     return [step for _, step in sorted(keyed, key=itemgetter(0))]
 
 
-def _add_step(rows: list[Step], step: Step) -> None:
+def _add_step(rows: list[Step], step: Step, within_ns: int) -> None:
     """Move a step up into the nearest row that it can join. If something is in the way, it gets a new row."""
     oldest = max(0, len(rows) - MAX_LOOKBACK)
     for position in reversed(range(oldest, len(rows))):
         row = rows[position]
-        if step.time_ns - row.time_ns > MAX_JOINED_NS:
+        if step.time_ns - row.time_ns > within_ns:
             break
         if joined := _joined(row, step):
             actors = step.senders if isinstance(step, Arrow) else step.lifelines

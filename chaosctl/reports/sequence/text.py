@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise, zip_longest
 from textwrap import wrap
 
+from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow, Lifeline
 from chaosctl.reports.sequence.steps import Arrow, Note
 from chaosctl.reports.wording.formatting import time_text
@@ -81,9 +82,10 @@ def narrow_lines(diagram: Diagram, rows: Sequence[DiagramRow], symbols: Symbols)
 
 
 def narrow_legend(rows: Sequence[DiagramRow], symbols: Symbols) -> list[str]:
-    """Return the legend for `narrow_lines`: the signs for a leader, a partition and a lost message, if they occur."""
+    """Return the legend for `narrow_lines`: the signs that occur in these rows."""
     is_used = {
         "┃ leader": any("leader" in row.statuses for row in rows),
+        "┊ paused": any("paused" in row.statuses for row in rows),
         "╏ partition": any(row.is_split for row in rows),
         "─✗ lost message": any(isinstance(row.step, Arrow) and row.step.lost for row in rows),
     }
@@ -96,7 +98,7 @@ def _in_symbols(text: str, symbols: Symbols) -> str:
 
 def _initials(names: list[str]) -> list[str]:
     """Return "a2" for "acceptor-2", unless two names would then look the same."""
-    short = [re.sub(r"^(\D)\D*(\d+)$", r"\1\2", name) for name in names]
+    short = ["c" if name == CLIENT else re.sub(r"^(\D)\D*(\d+)$", r"\1\2", name) for name in names]
     return short if len(set(short)) == len(names) else names
 
 
@@ -167,7 +169,9 @@ class _Layout:
         """Return the lifelines of a row, with its arrow or the signs of its note."""
         line = self.lifelines(row)
         columns = sorted(self._columns[name] for name in row.step.lifelines)
-        if isinstance(row.step, Arrow):
+        if isinstance(row.step, Arrow) and columns[0] == columns[-1]:  # A node's own copy of its broadcast.
+            line.write(columns[0], "●")
+        elif isinstance(row.step, Arrow):
             self._draw_arrow(line, row.step, columns)
         else:
             for column in columns:

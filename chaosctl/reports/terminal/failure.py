@@ -21,6 +21,7 @@ from chaosctl.analysis.history.files.findings import Verdict
 from chaosctl.reports.details.anomalies import failed_checks, has_several_cases
 from chaosctl.reports.details.evidence import Explanation, explain_checks, fact_texts
 from chaosctl.reports.details.tables import check_lines, problem_lines
+from chaosctl.reports.sequence.of_run import trace_of
 from chaosctl.reports.summary.incidents import CheckGroup, check_groups
 from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import Summary
@@ -40,9 +41,10 @@ def failure_report(summary: Summary, symbols: Symbols, width: int) -> Renderable
     run = summary.run
     main = explain_checks(run)[0]
     blocks: list[RenderableType] = [*parts.opening(summary, symbols, width, is_brief=True)]
+    how_it_failed = list(_how_it_failed(summary, symbols, width))  # This reads the logs, and so finds their problems.
     if problems := problem_lines(run):
         blocks += ["", *(parts.paragraph_of(problem, width, sign="!") for problem in problems)]
-    blocks += _how_it_failed(summary, symbols, width)
+    blocks += how_it_failed
     blocks += parts.comparison_block(run, symbols, width)
     blocks += ["", *_checks(summary, main, symbols, width)]
     if about := [text for text in (summary.description, *summary.limits) if text]:
@@ -54,7 +56,9 @@ def failure_report(summary: Summary, symbols: Symbols, width: int) -> Renderable
 def _how_it_failed(summary: Summary, symbols: Symbols, width: int) -> Iterator[RenderableType]:
     """Yield the diagram and the faults of a service. A run that has neither gets its facts."""
     diagram, fault_timeline = summary.failure_diagram, summary.fault_timeline
-    if diagram:
+    if diagram and (trace := trace_of(summary.run)):
+        yield Group("", parts.title("How it failed"), parts.trace_block(trace, symbols, width))
+    elif diagram:
         yield Group("", parts.title("How it failed"), parts.diagram_block(diagram, symbols, width, DIAGRAM_ROWS))
         if diagram.is_whole:  # The caption of a counterexample says how to read it.
             yield parts.paragraph_of(diagram.caption, width)

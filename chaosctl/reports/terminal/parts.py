@@ -7,6 +7,7 @@ symbol or word that says the same.
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 
@@ -16,8 +17,9 @@ from rich.text import Text
 
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details.log_quotes import Quotes
-from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
+from chaosctl.reports.sequence.trace import step_sentence
 from chaosctl.reports.summary.answers import CONSISTENCY
 from chaosctl.reports.summary.incidents import comparison_table
 from chaosctl.reports.summary.rows import SummaryRow
@@ -28,7 +30,7 @@ from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
 from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
-from chaosctl.support.text import shorten, wrap_words
+from chaosctl.support.text import printable, shorten, wrap_words
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "error": "bold red"}
 """The Rich style of each verdict. A run has "error" if it ended without one."""
@@ -134,16 +136,32 @@ def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
 
 def outline_block(outline: Outline, lines: Sequence[Line], symbols: Symbols, width: int) -> RenderableType:
     """Lay out some lines of an outline beside their lifelines. The heading says if there are more."""
-    rows = [line.row for line in lines]
-    heading, drawings = narrow_lines(outline.diagram, rows, symbols)
-    time_width = max(len(time_text(line.row.step.time_ns)) for line in lines)
-    text_width = width - (INDENT + len(heading) + time_width + COLUMN_SPACING)
     count = f"{len(lines)} of {len(outline.lines)} steps" if len(lines) < len(outline.lines) else ""
+    return _narrow_block(outline.diagram, [(line.row, line.text) for line in lines], count, symbols, width)
+
+
+def trace_block(trace: Diagram, symbols: Symbols, width: int) -> RenderableType:
+    """Lay out the roles of the nodes, and each step of a trace beside its lifelines."""
+    nodes_by_roles = defaultdict(list)
+    for name, roles in trace.lifelines:
+        nodes_by_roles[roles].append(name)
+    casts = [f"{', '.join(nodes)}: {', '.join(roles)}" for roles, nodes in nodes_by_roles.items() if roles]
+    steps = _narrow_block(trace, [(row, step_sentence(row.step)) for row in trace.rows()], "", symbols, width)
+    return Group(paragraph_of(printable("; ".join(casts)), width), steps, paragraph_of(trace.caption, width))
+
+
+def _narrow_block(
+    diagram: Diagram, lines: Sequence[tuple[DiagramRow, str]], count: str, symbols: Symbols, width: int
+) -> RenderableType:
+    rows = [row for row, _ in lines]
+    heading, drawings = narrow_lines(diagram, rows, symbols)
+    time_width = max(len(time_text(row.step.time_ns)) for row in rows)
+    text_width = max(MIN_QUOTE_WIDTH, width - (INDENT + len(heading) + time_width + COLUMN_SPACING))
     remark = join_nonempty(", ", count, *narrow_legend(rows, symbols))
     texts = [Text.assemble((f"  {heading.rstrip()}", "bold"), (remark and f" ({remark})", "dim"))]
-    for line, (drawing, lifelines) in zip(lines, drawings, strict=True):
-        first, *others = wrap_text(line.text, text_width).split("\n")
-        texts.append(unwrapped_line(f"  {drawing}{time_text(line.row.step.time_ns):>{time_width}}  {first}"))
+    for (row, text), (drawing, lifelines) in zip(lines, drawings, strict=True):
+        first, *others = wrap_text(text, text_width).split("\n")
+        texts.append(unwrapped_line(f"  {drawing}{time_text(row.step.time_ns):>{time_width}}  {first}"))
         texts += [unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others]
     return Group(*texts)
 

@@ -14,6 +14,7 @@ from chaosctl.analysis.history.files.folder import SCHEMA_VERSION, safe_join, wr
 from chaosctl.analysis.history.files.search_documents import Confirmation, RunSize, ShrinkDocument
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import toml_text
@@ -23,6 +24,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.changes import changed_values, removed_entries
 from chaosctl.search.shrink.real_system import shrink_real_system
+from chaosctl.search.shrink.reduction import with_value
 from chaosctl.search.shrink.regression import make_regression_test
 from chaosctl.search.shrink.result import (
     WORK_PER_S,
@@ -39,7 +41,7 @@ from chaosctl.support.text import safe_name
 
 __all__ = ["EXPLORATION_WORK", "Budget", "ShrinkResult", "save", "shrink"]
 
-EXPLORATION_WORK = 7 * WORK_PER_S
+EXPLORATION_WORK = 10 * WORK_PER_S
 """The work that `explore` spends on shrinking. With the regression test, that takes about 10 s at most."""
 
 
@@ -84,7 +86,9 @@ def save(result: ShrinkResult, results_folder: Path) -> ShrinkDocument:
 def _shrink_simulation(
     experiment: Experiment, budget: Budget, progress: Callable[[ShrinkResult], None]
 ) -> ShrinkResult:
-    original = SimulatedRun.of(experiment)
+    # A file that was shrunk before loses its healthy load.
+    original = SimulatedRun.of(with_value(experiment, ("generated", "healthy_load"), []))
+    original = _beyond_trade_off(original)
     verdict = original.verdict
     if not verdict.violated:
         raise BadInput(f"{experiment.name}: no check fails in simulation with seed {experiment.seed}: {verdict.why}")
@@ -98,17 +102,35 @@ def _shrink_simulation(
     shrinker = Shrinker(original, count_run)
     try:
         result.is_cut_short = not minimize(shrinker, budget.work)
-        result.is_regression_test = make_regression_test(shrinker, budget.work / 4)
+        result.is_regression_test = make_regression_test(shrinker, budget.work / 6)
     except (BudgetSpentError, KeyboardInterrupt):
         result.is_cut_short = True
 
     smallest = shrinker.best
-    result.experiment = smallest.experiment
+    if _loses_by_design(smallest):
+        result.is_regression_test = False
+    result.experiment = with_value(smallest.experiment, ("generated", "is_shrunk"), value=True)
     result.violated = frozenset(smallest.verdict.violated)
     result.why = smallest.verdict.why
     result.evidence = evidence_of(smallest.verdict)
     result.sizes = _size_of(original.recording), _size_of(smallest.recording)
     return result
+
+
+def _beyond_trade_off(run: SimulatedRun) -> SimulatedRun:
+    """Accept the losses that the design is known for, if the run still fails then.
+
+    Otherwise the run would shrink to such a loss, which hides the bug, and which no fix makes go away.
+    """
+    if not _loses_by_design(run) or run.experiment.expect.violates:
+        return run
+    lenient = SimulatedRun.of(with_value(run.experiment, ("generated", "accepts_lost_writes"), value=True))
+    return lenient if lenient.verdict.violated else run
+
+
+def _loses_by_design(run: SimulatedRun) -> bool:
+    has_loss = any(check.tells_loss for check in by_gravity(run.verdict.checks).values())
+    return has_loss and bool(run.recording.info.contract.loss_trade_off)
 
 
 def _size_of(recording: Recording) -> RunSize:
@@ -119,7 +141,7 @@ def _size_of(recording: Recording) -> RunSize:
 def _description(result: ShrinkResult) -> str:
     checks = ", ".join(sorted(result.violated))
     if result.is_cut_short:
-        return f"A shrunk failure of {checks}. Shrinking stopped early, so a smaller experiment may exist."
+        return f"A failure of {checks}. Shrinking stopped early, so a smaller experiment may exist."
     return f"A shrunk failure of {checks}."
 
 

@@ -40,6 +40,8 @@ LOADS = 4
 DRAWS = 300
 """How many operations we draw to choose from, so that the rare kinds are among them."""
 
+HEALTHY_LOAD_PATH: KeyPath = ("generated", "healthy_load")
+
 LENGTH_KEYS = ("duration", "restart_after", "amount")
 
 Load = dict[str, list[ScriptStep]]
@@ -188,10 +190,12 @@ def _placements(experiment: Experiment, steps: list[ScriptStep], recovery_s: flo
     # A single operation may have stayed only because a script cannot be empty. But a trigger would wait for the next.
     if len(script) == 1 and not any(fault.when for fault in experiment.faults):
         yield longer
+    longer = with_value(longer, HEALTHY_LOAD_PATH, [start_s, ceil(longer.duration + recovery_s)])
     yield edits.with_script(longer, [*script, *longer.workload.script])
 
     opening = _with_only(experiment, steps, _next_step_s(recovery_s))
     later = edits.moved(experiment, 0, ceil(opening.duration))
+    later = with_value(later, HEALTHY_LOAD_PATH, [_next_step_s(recovery_s), opening.duration])
     yield edits.with_script(later, [*opening.workload.script, *later.workload.script])
 
 

@@ -187,13 +187,13 @@ def _remove_entries(shrinker: Shrinker) -> None:
         Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(("faults",))
         _arm_sooner(shrinker)
         _cut(shrinker)
-        _remove_luck(shrinker)
         _close_gaps(shrinker)
         _calm(shrinker)
         _remove_nodes(shrinker)
         if not shrinker.experiment.workload.script:
             _write_script(shrinker)
         Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(SCRIPT_PATH)
+        _remove_luck(shrinker)
         Reduction(shrinker.experiment, shrinker.adopt).remove_parts()
 
 

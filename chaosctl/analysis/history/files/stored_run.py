@@ -8,7 +8,7 @@ digests reveal it (`digests.py`).
 
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 import tomli
@@ -49,6 +49,7 @@ from chaosctl.support import progress
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
 from chaosctl.support.text import plural, shell_argument
+from chaosctl.support.units import END_OF_TIME
 
 FINDINGS_FILES = (METRICS_FILE, VERDICT_FILE)
 """The files that follow from the others, so that `check --write` can replace them."""
@@ -75,6 +76,13 @@ class StoredExpect(msgspec.Struct):
     violates: list[str] = []
 
 
+class StoredGenerated(msgspec.Struct):
+    """What the shrinker has noted in `[generated]`: see `GeneratedTable`."""
+
+    is_shrunk: bool = False
+    healthy_load: list[Annotated[float, msgspec.Meta(ge=0, le=END_OF_TIME)]] = []
+
+
 class StoredExperiment(msgspec.Struct):
     """The parts of experiment.toml that reports show. Unlike `experiment.load`, reading them runs no user's code."""
 
@@ -82,6 +90,7 @@ class StoredExperiment(msgspec.Struct):
     highlight: list[str] = []
     system: StoredSystem = msgspec.field(default_factory=StoredSystem)
     expect: StoredExpect = msgspec.field(default_factory=StoredExpect)
+    generated: StoredGenerated = msgspec.field(default_factory=StoredGenerated)
 
 
 # The whole run.

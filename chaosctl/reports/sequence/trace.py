@@ -1,0 +1,340 @@
+"""The *trace* of a shrunk run: its messages and events with all their fields, as a model checker would print them.
+
+Other diagrams choose a few steps, and label each with a few words. But a bug may be in any step and in any field, such
+as the log position of a candidate that must not get a vote. Shrinking has already removed what the failure does not
+need, so a trace leaves out only these:
+
+- *Repeats*: steps that equal an earlier one, and that lead to nothing new.
+- The work for other operations than those of the evidence, where the failure does not need it: see `_unneeded`.
+- If more than MAX_ROWS remain, those farthest from the evidence, its causes and the faults. A fold counts them.
+"""
+
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby, pairwise
+
+from chaosctl.analysis.history.calls import calls_of, workload_calls
+from chaosctl.analysis.history.downtimes import own_exits
+from chaosctl.analysis.history.files.findings import CheckResult
+from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
+from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.faults.row import FaultRow
+from chaosctl.node.messages import RUNNER
+from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
+from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
+from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
+from chaosctl.reports.sequence.excerpt.scope import scope_of_failure, with_earlier_faults
+from chaosctl.reports.sequence.excerpt.trail import Trail
+from chaosctl.reports.sequence.notes import Notes, event_kind
+from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank, join
+from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage, threads_of
+from chaosctl.reports.sequence.words import ENVELOPE_FIELDS, full_event_words, full_message_words, request_words
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.support.text import printable
+from chaosctl.support.units import END_OF_TIME, to_ns
+
+MAX_ROWS = 80
+
+CAPTION = (
+    '"!" marks the evidence of a failed check. A message is drawn when it is sent, without fields that have their '
+    'default. A node reports a write at its next fsync ("at fsync"). Omitted: repeats of a step, and the work for '
+    "other requests, which `report --transcript` has."
+)
+
+
+class TraceSteps:
+    """Turns all `entries` of a shrunk run into steps. `checks` have failed, and the first is the one to explain."""
+
+    def __init__(self, run: StoredRun, entries: Sequence[Entry], checks: Sequence[CheckResult]) -> None:
+        recording = run.recording
+        self._info = recording.info
+        self._calls = {call.last.index: call for call in calls_of(recording)}
+        self._final_reads = {call.invoked.index for call in calls_of(recording) if call.invoked.final}
+        self._exits = own_exits(recording)[:1]
+        self._actions = [entry for entry in entries if isinstance(entry, Action)]
+
+        scopes = [scope_of_failure(recording, check) for check in checks]
+        self._evidence = [scope.evidence for scope in scopes]
+        self._cited_calls: set[int] = set().union(*(evidence.calls for evidence in self._evidence))
+        self._cited = set(filter(self._is_cited, self._actions))
+        self._causes: set[Action] = set()
+        for scope in scopes:
+            self._causes.update(Trail(self._info, scope, ExcerptLogs(self._info, scope, entries)).causes)
+        self._causes.update(self._last_inputs(entries))
+        self._threads = {*self._cited_calls, *threads_of(self._causes), *calls_behind_reads(recording, scopes[0])}
+        if not self._cited and scopes[0].evidence.is_overdue:  # The system is stuck, and a failed request shows where.
+            failed = [call for call in workload_calls(recording) if call.outcome != "ok"]
+            self._threads.update(call.invoked.index for call in failed[-1:])
+
+        whole = replace(
+            with_earlier_faults(recording, scopes[0]), start_ns=0, end_ns=END_OF_TIME, shows_each_fault=True
+        )
+        self._notes = Notes(recording, Excerpt(whole, ExcerptLogs(self._info, whole, entries), {}, set()))
+
+        unneeded = set(self._unneeded(run.experiment.generated.healthy_load))
+        first_of = _first_occurrences(entries, unneeded)
+        news = {action for action, first in first_of.items() if action is first}
+        self._shown = (_with_their_triggers(news, self._actions) - unneeded) | self._cited | self._causes
+        self._repeated = {first for action, first in first_of.items() if action not in self._shown}
+        self._overtaken = _overtaken(entries, self._shown)
+
+    def steps_of(self, entry: Entry) -> Iterator[Step]:
+        match entry:
+            case FaultRow():
+                for note in self._notes.of_fault(entry):
+                    yield note if note.rank == StepRank.ESSENTIAL else replace(note, rank=StepRank.STEP)
+            case Operation():
+                yield from self._of_missing_response(entry)
+            case Emitted() if entry.row.role == RUNNER:
+                yield from self._notes.of_event(entry)
+            case Emitted() if entry in self._shown:
+                yield self._of_event(entry)
+            case TracedMessage() if entry in self._shown:
+                yield from self._of_departure(entry)
+            case Delivered() if entry.message in self._shown:
+                yield from self._of_arrival(entry)
+
+    def _is_cited(self, action: Action) -> bool:
+        if isinstance(action, Emitted):
+            return any(action.row.id in evidence.event_ids for evidence in self._evidence)
+        if self._has_client(action) and action.thread in self._cited_calls:
+            return True
+        return any(action.row.id in evidence.message_ids for evidence in self._evidence)
+
+    def _last_inputs(self, entries: Sequence[Entry]) -> Iterator[TracedMessage]:
+        """Yield the messages that may be causes, although no handler has recorded them as such.
+
+        These are the last message that a node got before it exited, and a late one that reached a node while that node
+        worked on a cited request.
+        """
+        deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
+        for exited in self._exits:
+            earlier = [each.message for each in deliveries if each.time_ns <= exited.time]
+            yield from [message for message in earlier if message.receiver == exited.node][-1:]
+
+        cited = [call for call in self._calls.values() if call.invoked.index in self._cited_calls]
+        for entry in deliveries:
+            message = entry.message
+            busy_nodes = [call.node for call in cited if call.invoked.time <= entry.time_ns <= call.ended_ns]
+            if message.is_late and not message.is_periodic and message.receiver in busy_nodes:
+                yield message
+
+    def _has_client(self, action: Action) -> bool:
+        return isinstance(action, TracedMessage) and not {action.sender, action.receiver}.issubset(self._info.nodes)
+
+    def _unneeded(self, healthy_load_s: Sequence[float]) -> Iterator[Action]:
+        """Yield the actions that cannot explain the failure. None belongs to an operation of the evidence."""
+        reads_ns = min(
+            (each.row.time for each in self._actions if each.thread in self._final_reads), default=END_OF_TIME
+        )
+        end_ns = min(reads_ns - 1, max(evidence.seen_ns for evidence in self._evidence))
+        healthy_ns = range(0)
+        if healthy_load_s:
+            healthy_ns = range(to_ns(min(healthy_load_s)), min(reads_ns, to_ns(max(healthy_load_s))))
+        if any(action.row.time in healthy_ns for action in self._cited | self._causes):
+            healthy_ns = range(0)
+
+        for action in self._actions:
+            if action.thread in self._threads:
+                continue
+            is_too_late = action.row.time > end_ns
+            # The requests of the healthy load (search/shrink/regression.py) stay, because the final data shows them.
+            is_healthy_work = action.row.time in healthy_ns and not self._has_client(action)
+            is_of_unshrunk_load = action.thread is not None and not self._info.load.is_scripted
+            if is_too_late or is_healthy_work or is_of_unshrunk_load:
+                yield action
+
+    def _rank_of(self, action: Action) -> StepRank:
+        if action in self._cited or action in self._causes:
+            return StepRank.ESSENTIAL
+        if action.thread in self._threads and action.thread not in self._final_reads:
+            return StepRank.TURN
+        if self._has_client(action) or action.name == self._info.leader_event:
+            return StepRank.CLUE
+        return StepRank.STEP
+
+    def _of_event(self, event: Emitted) -> Note:
+        words = full_event_words(event.row, self._info)
+        return Note(
+            time_ns=event.row.time,
+            lifelines=(event.node,),
+            text=f"{words} (repeats)" if event in self._repeated else words,
+            kind=event_kind(event.row, self._info),
+            is_evidence=event in self._cited,
+            rank=self._rank_of(event),
+        )
+
+    def _of_departure(self, message: TracedMessage) -> Iterator[Step]:
+        """Yield an arrow, or a note if one role of a node sends the message to another role of the same node."""
+        arrow = self._of_message(message)
+        receivers = {copy.receiver for copy in message.round.messages if copy.sender == message.sender}
+        if receivers != {message.sender}:
+            yield arrow
+        elif not message.is_periodic or arrow.rank == StepRank.ESSENTIAL:
+            note = Note(time_ns=arrow.time_ns, lifelines=arrow.senders, text=f"to itself: {arrow.text}")
+            yield replace(note, is_evidence=arrow.is_evidence, rank=arrow.rank)
+
+    def _of_message(self, message: TracedMessage) -> Arrow:
+        sender, receiver = (end if end in self._info.nodes else CLIENT for end in (message.sender, message.receiver))
+        remarks = []
+        if message.is_late or message in self._overtaken:
+            remarks.append("arrives later")
+        elif message.delivered_ns is None and not message.lost_because:
+            remarks.append("never arrives")
+        if message in self._repeated:
+            remarks.append("repeats")
+        if sender == CLIENT and message.thread in self._final_reads:
+            remarks.append("a final read")
+        label = full_message_words(message.name, message.fields)
+        if self._has_client(message):  # All clients share one lifeline, and their requests may overlap.
+            label = printable(f"{message.sender if sender == CLIENT else message.receiver}'s {label}")
+        return Arrow(
+            time_ns=message.row.time,
+            senders=(sender,),
+            receivers=(receiver,),
+            label=label,
+            arrived_ns=message.delivered_ns or 0,
+            lost=frozenset([receiver] if message.lost_because else []),
+            remark=", ".join(remarks),
+            is_evidence=message in self._cited and sender != CLIENT,
+            rank=self._rank_of(message),
+        )
+
+    def _of_arrival(self, delivery: Delivered) -> Iterator[Arrow]:
+        """Yield a second arrow for a message that arrives again, late, or out of order."""
+        message = delivery.message
+        if delivery.is_duplicate or message.is_late or message in self._overtaken:
+            what = "a duplicate arrives" if delivery.is_duplicate else "arrives now"
+            remark = f"{what}, sent at {time_text(message.row.time)}"
+            yield replace(self._of_message(message), time_ns=delivery.time_ns, remark=remark)
+
+    def _of_missing_response(self, row: Operation) -> Iterator[Note]:
+        call = self._calls.get(row.index)
+        if call is None or call.error not in NO_REPLY_ERRORS:
+            return
+        is_cited = call.invoked.index in self._cited_calls
+        if is_cited or (self._info.load.is_scripted and not call.invoked.final):
+            text = printable(f"{row.client} gets no response to {request_words(call)} ({call.error})")
+            rank = StepRank.ESSENTIAL if is_cited else StepRank.CLUE
+            yield Note(time_ns=row.time, lifelines=(CLIENT,), text=text, is_evidence=is_cited, rank=rank)
+
+
+def fitted(steps: Sequence[Step]) -> list[Step]:
+    """Join equal steps of one instant, and fold all but the MAX_ROWS that are nearest to a turning point."""
+    rows = join(steps, within_ns=0)
+    turning_points = [position for position, row in enumerate(rows) if row.rank.is_turning_point] or [0]
+
+    def remoteness(position: int) -> tuple[StepRank, int]:
+        after = bisect_left(turning_points, position)
+        neighbours = turning_points[max(0, after - 1) : after + 1]
+        return rows[position].rank, min(abs(position - point) for point in neighbours)
+
+    kept = set(sorted(range(len(rows)), key=remoteness)[:MAX_ROWS])
+    result: list[Step] = []
+    for is_kept, positions in groupby(range(len(rows)), key=kept.__contains__):
+        part = [rows[position] for position in positions]
+        if is_kept or len(part) == 1:
+            result += part
+        else:
+            result.append(Note(time_ns=part[0].time_ns, text=f"({len(part)} more steps)", kind="fold"))
+    return result
+
+
+def step_sentence(step: Step) -> str:
+    """Return a step with its actors, such as "n1 -> n2, n3 (lost): prepare gid=c1-1"."""
+    if isinstance(step, Arrow):
+        receivers = [f"{name} (lost)" if name in step.lost else name for name in step.receivers]
+        actors = f"{', '.join(step.senders)} -> {', '.join(receivers)}"
+    else:
+        actors = ", ".join(step.lifelines)
+    sentence = f"{printable(actors)}: {step.text}" if actors else step.text
+    return f"! {sentence}" if step.is_evidence else sentence
+
+
+# Repeats.
+
+
+def _first_occurrences(entries: Sequence[Entry], unneeded: set[Action]) -> dict[Action, Action]:
+    """Map each needed action to the one that it repeats, or else to itself.
+
+    A heartbeat repeats the last one on its link, if they are equal. Any other action repeats the first equal one since
+    a fault last began or ended.
+    """
+    counters = _counters([entry for entry in entries if isinstance(entry, TracedMessage) and entry.is_periodic])
+    first_by_content: dict[Hashable, Action] = {}
+    last_by_link: dict[Hashable, Action] = {}
+    first_of: dict[Action, Action] = {}
+    for entry in entries:
+        if isinstance(entry, FaultRow) and entry.phase in ("applied", "healed"):
+            first_by_content.clear()
+        elif isinstance(entry, TracedMessage) and entry.is_periodic and entry not in unneeded:
+            link = entry.sender, entry.receiver, entry.name
+            if link not in last_by_link or _content(last_by_link[link], counters) != _content(entry, counters):
+                last_by_link[link] = entry
+            first_of[entry] = last_by_link[link]
+        elif isinstance(entry, Action) and entry not in unneeded:
+            first_of[entry] = first_by_content.setdefault(_content(entry, counters), entry)
+    return first_of
+
+
+def _content(action: Action, counters: set[tuple[str, str]]) -> Hashable:
+    """Return what an action shares with its repeats. A fraction is a time, such as the rest of a lease."""
+    fields = []
+    for key, value in action.fields.items():
+        if key not in ENVELOPE_FIELDS and (action.name, key) not in counters and not isinstance(value, float):
+            fields.append((key, repr(value)))
+    if isinstance(action, Emitted):
+        return action.node, action.thread, action.name, *fields
+    return (
+        action.sender,
+        action.receiver,
+        bool(action.lost_because),
+        action.is_late,
+        action.thread,
+        action.name,
+        *fields,
+    )
+
+
+def _counters(heartbeats: Sequence[TracedMessage]) -> set[tuple[str, str]]:
+    """Return each type of heartbeat with its fields that change more often than not, as a sequence number does."""
+    by_link = defaultdict(list)
+    for message in heartbeats:
+        by_link[message.sender, message.receiver, message.name].append(message)
+    surplus_changes: Counter[tuple[str, str]] = Counter()
+    for messages in by_link.values():
+        for before, after in pairwise(messages):
+            for key, value in after.fields.items():
+                has_counted = isinstance(value, int) and value != before.fields.get(key)
+                surplus_changes[after.name, key] += 1 if has_counted else -1
+    return set(+surplus_changes)
+
+
+def _with_their_triggers(news: set[Action], actions: Sequence[Action]) -> set[Action]:
+    """Add the message that each action directly reacts to, even if that message is a repeat."""
+    messages = {action.row.id: action for action in actions if isinstance(action, TracedMessage)}
+    shown = set(news)
+    for action in news:
+        if not action.row.timer and action.row.cause in messages:
+            shown.add(messages[action.row.cause])
+    return shown
+
+
+def _overtaken(entries: Sequence[Entry], shown: set[Action]) -> set[TracedMessage]:
+    """Return the messages that arrive after one which another node has sent to their receiver later."""
+    newest_ns: dict[str, int] = {}
+    overtaken = set()
+    for entry in entries:
+        if not isinstance(entry, Delivered) or entry.is_duplicate:
+            continue
+        message = entry.message
+        if message not in shown or message.sender == message.receiver:
+            continue
+        if message.row.time < newest_ns.get(message.receiver, -END_OF_TIME):
+            overtaken.add(message)
+        else:
+            newest_ns[message.receiver] = message.row.time
+    return overtaken

@@ -1,0 +1,89 @@
+"""The report of a shrunk run has a trace, which shows the step and the field in which the bug is."""
+
+from functools import partial
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.analysis.history.order import body_of
+from chaosctl.cli.app import app
+from chaosctl.reports.sequence.of_run import trace_of
+from chaosctl.reports.sequence.steps import Arrow
+from chaosctl.reports.sequence.trace import MAX_ROWS, step_sentence
+from chaosctl.runner.run import run_in_simulation
+from chaosctl.search.shrink import Budget, shrink
+from tests.conftest import EXPERIMENTS, plan_of, text_of
+from tests.mutants.mutant import installed
+from tests.mutants.table import MUTANTS
+
+BROKEN = [name for name in EXPERIMENTS if "\nbroken = " in text_of(name)]
+
+chaosctl = partial(CliRunner().invoke, app)
+
+
+def run_as_shrunk(text, *overrides):
+    plan = plan_of(text, seed=1, overrides=[*overrides, "generated.is_shrunk=true"])
+    return read_run(run_in_simulation(plan, Path("results")).folder)
+
+
+@pytest.mark.thorough
+def test_a_vote_for_a_stale_log_is_shown_with_that_log():
+    [mutant] = [each for each in MUTANTS if str(each) == "raft.no-log-check"]
+    with installed(mutant):
+        run = run_as_shrunk(mutant.text, *mutant.overrides)
+    cited = {piece.events[0] for piece in run.verdict.checks["leader-completeness"].evidence if piece.events}
+    victory = [row for row in run.recording.events if row.id in cited][-1]
+    term, last_term, last = (victory.fields[key] for key in ("term", "last_term", "last"))
+
+    text = "\n".join(map(step_sentence, trace_of(run).steps))
+    request = text.index(f"request_vote term={term} last=[{last_term} {last}]")
+    assert f"vote term={term} granted=yes" in text[request:]
+
+
+@pytest.mark.thorough
+def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
+    output = chaosctl(["shrink", str(EXPERIMENTS["tcc/no-suspension"])]).output
+    trace = " ".join(output[output.index("How it failed") : output.index("marks the evidence")].split())
+    assert trace.index(": cancel gid=") < trace.index("the handler resumes") < trace.rindex("completes Try")
+    assert len({word for word in trace.split() if word.startswith("gid=")}) == 1
+
+
+@pytest.mark.thorough
+@pytest.mark.ci_rows(2)
+@pytest.mark.parametrize("experiment", BROKEN)
+def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(experiment):
+    run = run_as_shrunk(text_of(experiment))
+    trace = trace_of(run)
+    if trace is None:
+        pytest.skip("the run has no failed check, or is too long")
+    assert len(trace.steps) <= 2 * MAX_ROWS + 1
+    times_ns = [step.time_ns for step in trace.steps]
+    assert times_ns == sorted(times_ns)
+
+    sent = [row for row in run.recording.messages() if row.status == "sent"]
+    for step in trace.steps:
+        if isinstance(step, Arrow) and "client" not in step.lifelines and "sent at" not in step.remark:
+            for sender in step.senders:
+                rows = [row for row in sent if (row.time, row.process) == (step.time_ns, sender)]
+                assert any(_words_of(row) <= set(step.label.split()) for row in rows), step
+
+
+def _words_of(row):
+    numbers = {key: value for key, value in body_of(row).items() if type(value) is int}
+    keys = numbers.keys() - {"msg_id", "in_reply_to", "client_msg_id", "code"}
+    return {row.type, *(f"{key}={numbers[key]}" for key in keys)}
+
+
+@pytest.mark.thorough
+def test_a_loss_by_design_is_no_regression_test():
+    text = """
+    duration = "500ms"
+    workload = { rate = 100, options = { keys = 1, canaries = 0 } }
+    system = { pattern = "eventual", options = { r = 1, w = 1 } }
+    faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "100ms", duration = "200ms" }]
+    """
+    result = shrink(plan_of(f'name = "conflict"\n{text}').experiment, 1, Budget())
+    assert "durability" in result.violated
+    assert not result.is_regression_test
