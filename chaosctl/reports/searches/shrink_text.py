@@ -31,7 +31,9 @@ def render(document: ShrinkDocument, *, show_changes: bool = False) -> str:
 def _simulation_lines(document: ShrinkDocument) -> Iterator[str]:
     runs = f"{document['runs']:,} {plural(document['runs'], 'run')}"
     before, after = document["before"], document["after"]
-    if after["faults"] < before["faults"] or after["operations"] < before["operations"]:
+    if after["faults"] < before["faults"] and after["operations"] > before["operations"]:
+        yield f"Removed faults in {runs}. The file has {_size_text(after)}, and the original had {_size_text(before)}."
+    elif after["faults"] < before["faults"] or after["operations"] < before["operations"]:
         yield f"Shrunk to {_size_text(after)} (plus any final reads), from {_size_text(before)}, in {runs}."
     else:
         yield f"Found nothing smaller in {runs}. The file has {_size_text(after)} (plus any final reads)."
