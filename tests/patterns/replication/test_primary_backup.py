@@ -93,10 +93,11 @@ async def test_old_primary_steps_down_and_joins_a_newer_view():
 
 
 @pytest.mark.trio
-async def test_old_primary_reports_discarded_writes():
+@pytest.mark.parametrize("base", [3, 0], ids=["right base", "wrong base"])
+async def test_old_primary_reports_only_discarded_writes(base):
     role, calls = await start_server("n1")
     role.save({"key/0": Entry(4, "mine"), "key/1": Entry(3, "both")})
-    await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": Entry(3, "both")}, base=3))
+    await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": Entry(3, "both")}, base=base))
     assert ("emit", Discarded(term=1, base=3, writes=1, values=[("0", "mine")]), True, {}) in calls.log
     assert role.entries == {"key/1": Entry(3, "both")}
 
