@@ -159,6 +159,11 @@ def test_a_lost_disk_does_not_excuse_the_double_commit_of_another_node():
     assert (check.result, check.why) == ("fail", "n3 committed g twice.")
 
 
+def test_two_transfers_with_one_id_are_not_called_one_that_was_applied_twice():
+    check = RecordingBuilder(f"{COMMITTED}; {committed_transfer(debit=6, credit=6)}").check("single-effect")
+    assert (check.result, [damage.unit for damage in check.damage]) == ("fail", ["transaction ID"])
+
+
 def test_resent_commit_counts_once():
     run = RecordingBuilder(COMMITTED)
     assert run.resend_event(-1).check("single-effect").result == "pass"
