@@ -41,6 +41,10 @@ class ReplicatedRedis(System):
         local = self.open(self.node.listen(6379))
         return Client(local, local if self.node.name == "n1" else self.open(self.node.address(6379, "n1")))
 
+    def disconnect(self, client):  # Needed only because a Client has no close().
+        client.local.close()
+        client.primary.close()
+
     def open(self, address):
         host, port = address.split(":")
         # No retry: a write that the driver repeats can happen twice, and the server would get the blame.

@@ -3,12 +3,13 @@
 A `System` is built in, or the user writes it in a Python file. The adapter of each node reads its `Instructions`, and
 makes all calls through a `SystemDriver`.
 
-A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails.
+A *client* is what `System.connect` returns, such as a database connection. Clients are reused until a call fails,
+and then closed. With `System.shares_client`, all calls use one client, which lasts as long as the adapter.
 
     the method raises         which means
     Rejected                   the operation certainly failed
     a programming error       the user's file is wrong, so the run ends without a verdict
-    any other exception       the operation is indeterminate: it may have happened. Its client is dropped
+    any other exception       the operation is indeterminate: it may have happened
 """
 
 import inspect
@@ -16,7 +17,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
@@ -30,7 +31,15 @@ from chaosctl.services.adapter.padding import with_padded_values, without_paddin
 from chaosctl.services.containers.container import AttachedContainer
 from chaosctl.services.linux.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
-from chaosctl.services.servers.system import Indeterminate, NoConnection, Rejected, ServerNode, System, load_system
+from chaosctl.services.servers.system import (
+    Indeterminate,
+    NoConnection,
+    Rejected,
+    ServerNode,
+    System,
+    has_close_method,
+    load_system,
+)
 from chaosctl.support.masking import expand, mask
 from chaosctl.support.user_code import is_user_file
 
@@ -158,6 +167,8 @@ class SystemDriver:
         # or leads. Otherwise such a call could find and drop a broken connection, and so hide an error that the next
         # operation would have met.
         self._idle_own_clients: list[Client] = []
+        self._shared_client: Client = None
+        self._newest_closable_client: Client = None
         self._lock = threading.Lock()
         self._abort = abort
         self._value_size = instructions.value_size
@@ -253,9 +264,14 @@ class SystemDriver:
     def act(self, name: str, timeout_s: float) -> None:
         """Perform an administrator's action. Raises Rejected or Indeterminate.
 
-        The action gets a new client that is never reused, because it may change that client.
+        Unless the client is shared, the action gets a new one that is never reused, because it may change that client.
         """
-        self._call_with_client([], self.system.act, name, timeout_s)
+        used_clients: list[Client] = []
+        try:
+            self._call_with_client(used_clients, self.system.act, name, timeout_s)
+        finally:
+            for client in used_clients:
+                self._disconnect(client)
 
     def term_led(self) -> int | None:
         """Return the term in which this node leads, or None if it does not lead. Raises Rejected or Indeterminate."""
@@ -275,20 +291,34 @@ class SystemDriver:
     # Clients
 
     def _call_with_client(self, idle_clients: list[Client], method: Method, *arguments: object) -> Any:
-        """Call a method with the idle client that was used last, or a new one. A client that fails is dropped."""
+        """Call a method with the shared client, or else with one that it has to itself."""
+        lease = nullcontext(self._connect_once()) if self.system.shares_client else self._borrow(idle_clients)
+        with lease as client, self._classifying_errors(method):
+            return method(client, *arguments)
+
+    def _connect_once(self) -> Client:
+        with self._lock:
+            if self._shared_client is None:
+                self._shared_client = self._connect()
+            return self._shared_client
+
+    @contextmanager
+    def _borrow(self, idle_clients: list[Client]) -> Iterator[Client]:
+        """Yield the idle client that was used last, or a new one. Close it if it fails, and otherwise put it back."""
         with self._lock:
             client = idle_clients.pop() if idle_clients else None
         if client is None:
             client = self._connect()
+            self._require_new(client)
         try:
-            with self._classifying_errors(method):
-                answer = method(client, *arguments)
-        except Rejected as refused:
-            if not refused.is_disconnected:
+            yield client
+        except (Rejected, Indeterminate) as error:
+            if isinstance(error, Indeterminate) or error.is_disconnected:
+                self._disconnect(client)
+            else:
                 idle_clients.append(client)
             raise
         idle_clients.append(client)
-        return answer
 
     def _connect(self) -> Client:
         """Return a new client. Raises NoConnection, because without a connection no operation can have been sent."""
@@ -297,6 +327,21 @@ class SystemDriver:
                 return self.system.connect()
         except Indeterminate as error:
             raise NoConnection(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
+
+    def _require_new(self, client: Client) -> None:
+        """Abort if `connect` caches its client. Once we close it, all calls fail, and the server would be blamed."""
+        if not has_close_method(client):
+            return
+        if client is self._newest_closable_client:
+            name = type(self.system).__name__
+            self._abort(f"{name}.connect returned the same client twice. Set `shares_client = True` in the class.")
+        self._newest_closable_client = client
+
+    def _disconnect(self, client: Client) -> None:
+        """Close a client, on the caller's thread so that `max_clients` also bounds those that are still closing."""
+        # A broken client may fail to close, which says nothing about the outcome of its last operation.
+        with suppress(Rejected, Indeterminate), self._classifying_errors(self.system.disconnect):
+            self.system.disconnect(client)
 
     # What an exception means
 

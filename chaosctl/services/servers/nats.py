@@ -150,22 +150,28 @@ class _BlockingClient:
 
         self._runner = asyncio.Runner()
         self._timeout = timeout
-        self._connection: Connection = self.run(
-            nats.connect(f"nats://{address}", allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore_error)
-        )
+        url = f"nats://{address}"
+        try:
+            self._connection: Connection = self.run(
+                nats.connect(url, allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore_error)
+            )
+        except Exception:
+            self._runner.close()
+            raise
         self.jetstream = self._connection.jetstream(timeout=timeout)
 
     def run(self, request: Coroutine[Any, Any, T]) -> T:
-        """Run a request. Raises Rejected if no server received it. Any other error closes the client."""
+        """Run a request. Raises Rejected if no server received it."""
         from nats.js.errors import NoStreamResponseError  # noqa: PLC0415
 
         try:
             return self._runner.run(asyncio.wait_for(request, self._timeout))
         except NoStreamResponseError as error:
             raise Rejected("the stream has no leader") from error
-        except Exception:
-            self._runner.close()
-            raise
+
+    def close(self) -> None:
+        with self._runner:
+            self.run(self._connection.close())
 
 
 async def _ignore_error(_error: Exception) -> None:

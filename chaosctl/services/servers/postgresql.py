@@ -239,6 +239,11 @@ class PostgreSql(SqlSystem):
             self._local_readers[client] = psycopg.connect(_conninfo(self.node.listen(PORT)))
         return client
 
+    def disconnect(self, client: "Connection") -> None:
+        client.close()
+        if local_reader := self._local_readers.pop(client, None):
+            local_reader.close()
+
     def admin_login(self) -> Login | None:
         return super().admin_login() if self.node.container else Login(READER)
 

@@ -157,6 +157,11 @@ class RabbitMq(System):
         connection.connect()
         return connection.channel()
 
+    def disconnect(self, client: "Channel") -> None:
+        """Close the socket without AMQP's closing handshake, which would wait for a server that may be paused."""
+        if client.connection:
+            client.connection.collect()
+
     def is_ready(self, client: "Channel") -> bool:
         """Check that the clients' queue exists. On first start, the first node declares it once all nodes listen."""
         if not self.node.is_tested:

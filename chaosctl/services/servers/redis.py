@@ -140,6 +140,9 @@ class Redis(System):
         client.connect()
         return client
 
+    def disconnect(self, client: "Connection") -> None:
+        client.disconnect()
+
     def is_ready(self, client: "Connection") -> bool:
         return bool(self.query(client, RedisQuery(["DBSIZE"])))  # Fails while Redis loads its data.
 

@@ -197,6 +197,11 @@ class _SentinelClient:
         except ResponseError as error:
             raise Rejected(str(error)) from error
 
+    def close(self) -> None:
+        self.sentinel.close()
+        if self._primary:
+            self._primary.close()
+
 
 def _listen_config(node: ServerNode, port: int) -> list[str]:
     """Return the address and password settings.

@@ -66,6 +66,7 @@ class ZooKeeper(System):
     ports = (CLIENT_PORT, PEER_PORT, ELECTION_PORT)
     workloads = ("key-value",)
     has_text_values = True
+    shares_client = True
     failure_timeout_s = TICK_MS * SYNC_TICKS / 1000
     # The leader tells the others all addresses as it knows them, so these must be the same everywhere.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
@@ -105,7 +106,7 @@ class ZooKeeper(System):
     def connect(self) -> Sessions:
         """Return the sessions of this node's clients. All threads share them, and they connect again by themselves.
 
-        Opening them needs no lock, because the adapter has only one thread that connects until the node is ready.
+        Each is cached, so that the first one is not opened again if the second one fails to open.
         """
         return Sessions(self._read_session, self._write_session)
 
