@@ -37,6 +37,7 @@ from chaosctl.services.servers.system import (
     Rejected,
     ServerNode,
     System,
+    WrongProtocol,
     has_close_method,
     load_system,
 )
@@ -355,7 +356,8 @@ class SystemDriver:
         try:
             yield
         except (Rejected, Indeterminate) as error:
-            if always_abort:
+            is_starting = method in (self.system.setup, self.system.is_ready)
+            if always_abort or (is_starting and isinstance(error, WrongProtocol)):
                 self._abort(str(error))
             raise
         except Exception as error:

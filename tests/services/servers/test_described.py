@@ -6,6 +6,7 @@ The later tests start no server: they check the errors for a system that is miss
 
 import os
 import re
+import sys
 import uuid
 from pathlib import Path
 from unittest.mock import Mock
@@ -110,6 +111,44 @@ def test_etcd_is_linearizable_under_every_fault(run_file, network):
 @pytest.mark.conformance
 def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
     assert run_file(STANDALONE_REDIS).violated == {"linearizable"}
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_the_grpc_example_passes(run_file):
+    run = run_file(EXAMPLES / "grpc" / "grpc.toml")
+    assert run.as_expected, run.why
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_the_grpc_example_loses_writes_without_a_file(run_file):
+    run = run_file(EXAMPLES / "grpc" / "grpc.toml", 'system.service.options.database=":memory:"')
+    assert "linearizable" in run.violated
+
+
+GRPC_AS_HTTP = f"""
+[system]
+nodes = 1
+
+[system.service]
+start = ["{sys.executable}", "{EXAMPLES}/grpc/store.py", "{{listen:50051}}", ":memory:"]
+ready = "http://{{listen:50051}}/health"
+start_timeout = "{HANG_TIMEOUT_S}s"
+operations.read = {{ get = "/{{key}}" }}
+operations.write = {{ put = "/{{key}}", body = "{{value}}" }}
+"""
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_http_requests_to_a_grpc_server_lead_to_the_example():
+    Path("http.toml").write_text(GRPC_AS_HTTP)
+    result = CliRunner().invoke(app, ["run", "http.toml"])
+    assert result.exit_code == 3, result.output
+    assert re.search(
+        r"speaks only HTTP/2.*examples/grpc and docs/reference/servers\.md", " ".join(result.output.split())
+    )
 
 
 @pytest.mark.linux

@@ -13,6 +13,8 @@ from http import HTTPStatus
 import httptools
 import msgspec
 
+from chaosctl.services.servers.system import WrongProtocol
+
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 """Bounds a response as it is sent, and its body after decompression."""
 
@@ -28,6 +30,9 @@ Any other value of Content-Encoding is taken for a server's mistake, such as "ut
 """
 
 METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
+
+_HTTP2_FIRST_FRAME = re.compile(rb"\x00..[\x04\x07]\x00{5}", re.DOTALL)
+"""The header of a SETTINGS or GOAWAY frame: its length and type, no flags, and stream 0 (RFC 9113, 3.4 and 4.1)."""
 
 _VALID_TARGET = re.compile(r"[!-~]+")  # Visible ASCII.
 _VALID_HEADER_LINE = re.compile(r"[!-9;-~]+: [\t -~\x80-\xff]*")  # A name has no colon, and a value no line break.
@@ -126,11 +131,16 @@ class ResponseReader:
     def feed(self, data: bytes) -> None:
         """Take the next bytes, or b"" at the end of the stream.
 
-        Raises ValueError if the response is malformed, incomplete or too large.
+        Raises ValueError if the response is malformed, incomplete or too large, and WrongProtocol if it is HTTP/2.
         """
         if not data:
             self._end_of_stream()
             return
+        if not self._received_bytes and _HTTP2_FIRST_FRAME.match(data):
+            raise WrongProtocol(
+                "the server speaks only HTTP/2, as gRPC servers do, but chaosctl sends HTTP/1.1. "
+                "Call it from a Python class: see examples/grpc and docs/reference/servers.md."
+            )
         self._received_bytes += len(data)
         _check_size(self._received_bytes)
         try:
