@@ -110,7 +110,7 @@ def test_etcd_is_linearizable_under_every_fault(run_file, network):
 @pytest.mark.processes
 @pytest.mark.conformance
 def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
-    assert run_file(STANDALONE_REDIS).violated == {"linearizable"}
+    assert run_file(STANDALONE_REDIS).violated == {"durability", "linearizable"}
 
 
 @pytest.mark.processes
