@@ -198,7 +198,7 @@ class Health:
         return replace(self._describe(route, self._keys.last_failures[route, key]), key=str(key))
 
     def _describe(self, route: Route, outcome: Operation) -> UnavailableOperation:
-        error = ": ".join(str(part) for part in outcome.error or () if part)
+        error = outcome.error_description
         is_required = self.must_serve(route) and not self._could_be_healthy(self.routes[route], outcome)
         symptom: OutageSymptom = "refuses" if outcome.refused else "fails"
         return UnavailableOperation(route.node, route.kind, error, outcome.final, is_required, symptom)

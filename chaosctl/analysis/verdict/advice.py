@@ -150,7 +150,7 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
             return "Add operations to workload.script after the faults."
         return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.timing.recovery))}s".'
 
-    [(error, _)] = Counter(call.error or "net-timeout" for call in failures).most_common(1)
+    [(error, _)] = Counter(call.last.error_label or "net-timeout" for call in failures).most_common(1)
     if error == "net-timeout":
         return timeout_advice(recording)
     return f"Remove the cause of the error {error}."
@@ -191,8 +191,7 @@ def load_key(recording: Recording) -> str:
 
 def error_text(call: Call) -> str:
     """Describe a failed operation, such as "read through n1: net-timeout"."""
-    parts = call.last.error or ["no response"]
-    error = ": ".join(str(part) for part in parts if part)
+    error = call.last.error_description or "no response"
     return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
 
 

@@ -199,7 +199,7 @@ def _outcome_text(call: Call, demand: Demand) -> str:
         return "timed out"
     result = demand.result_of(call)
     if result in ("fail", "info", "refused"):
-        return f'failed with "{call.error}"' if call.error else "failed"
+        return f'failed with "{call.last.error_label}"' if call.error else "failed"
     if result == "after-fault":
         return "got a response only after the fault"
     if result == "late":

@@ -137,7 +137,7 @@ def _operation_entry(row: Operation) -> _TranscriptLine:
     if row.type == "invoke":
         return _TranscriptLine(row.client, "invoked", f"{row.f}{_value_suffix(row.value)} at {row.node}")
     return _TranscriptLine(
-        row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value_suffix(row.value)
+        row.client, row.type, f"{row.f} {row.error_label}" if row.error else row.f + _value_suffix(row.value)
     )
 
 
