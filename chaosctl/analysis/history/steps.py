@@ -7,6 +7,7 @@ from chaosctl.analysis.history.event_types.runner import (
     LastRestart,
     NoInitOk,
     NotRecovered,
+    StartTimeout,
     StepEnded,
     StepRepeated,
 )
@@ -59,7 +60,9 @@ def last_restart_before(recording: Recording, time_ns: int) -> LastRestart | Non
 
 def fatal_last_restart(recording: Recording) -> LastRestart | None:
     """Return the restart after the final reads after which the system did not start or serve."""
-    troubles: list[Died | NoInitOk | NotRecovered] = events_of(recording, Died, NoInitOk, NotRecovered)
+    troubles: list[Died | NoInitOk | NotRecovered | StartTimeout] = events_of(
+        recording, Died, NoInitOk, NotRecovered, StartTimeout
+    )
     return last_restart_before(recording, troubles[-1].time) if troubles else None
 
 

@@ -245,7 +245,7 @@ def _problem_counts(counts: object) -> str:
     """Format a node's problems from run.json, which is untrusted and may have any shape."""
     if not isinstance(counts, dict):
         return str(counts)
-    labels = {"died": "exited unexpectedly"}
+    labels = {"died": "exited unexpectedly", "start-timeout": "not ready in time"}
     return ", ".join(f"{labels.get(kind, kind)} {count}x" for kind, count in counts.items())
 
 

@@ -43,7 +43,7 @@ class Notes:
         self._excerpt = excerpt
         self._faults = {fault.row.occurrence: fault for fault in Phases.of(recording).faults}
         self._released_nodes = released_nodes(recording)
-        self._own_exits = {(event.node, event.time) for event in own_exits(recording)}
+        self._own_exits = {(event.node, event.time): event for event in own_exits(recording)}
         self._by_chaosctl = " (by chaosctl: end of experiment)" if recording.complete else " (by chaosctl)"
         self._event_counts = Counter(event.name for event in excerpt.logs.events)
 
@@ -72,7 +72,7 @@ class Notes:
         row = event.row
         if row.role == RUNNER:
             if row.event == "exited" and (row.node, row.time) in self._own_exits and self._excerpt.spans(row.time):
-                text = "exits unexpectedly"
+                text = self._own_exits[row.node, row.time].own_exit_phrase
                 yield Note(time_ns=row.time, lifelines=(row.node,), text=text, kind="fault", rank=StepRank.ESSENTIAL)
         elif (rank := self._event_rank(event)) is not None:
             yield Note(

@@ -101,6 +101,11 @@ class Exited(RunnerEvent):
     user_error: str | None = None
     """The exception that ended the node, if its traceback passes through one of the user's files."""
 
+    @property
+    def own_exit_phrase(self) -> str:
+        """What a timeline says after the node's name, if no fault has ended the process."""
+        return "is not ready in time, so chaosctl stops it" if self.has_timed_out else "exits unexpectedly"
+
 
 class FileDamaged(RunnerEvent):
     """A crash damaged a file of a service before its restart. From now on, the node need not serve."""
@@ -389,6 +394,10 @@ class Died(Problem):
     """A node exited unexpectedly."""
 
     status: int | None = None
+
+
+class StartTimeout(Problem, tag="start-timeout"):
+    """chaosctl stopped a program that was still running, because it was not ready within `start_timeout`."""
 
 
 class NodeProblem(Problem, tag="node-problem"):

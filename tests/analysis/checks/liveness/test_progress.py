@@ -27,6 +27,7 @@ GAVE_UP = (
             True,
             "n2 could not restart: it exited at 0.800 s with status 1",
         ),
+        (f"{RESTART_FAILED} has_timed_out=true", False, "n2 could not restart: it was still not ready at 0.800 s"),
         (f"{EXITED} expected=true; {RESTART_FAILED}; @900 !n2 ready incarnation=2", True, ""),
     ],
 )
