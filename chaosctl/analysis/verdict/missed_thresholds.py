@@ -22,6 +22,7 @@ from chaosctl.analysis.history.files.findings import Evidence, ThresholdResult
 from chaosctl.analysis.history.phases import AFTER, ALL, FaultPeriod
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.analysis.metrics.clients import LatencyPercentile
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -64,6 +65,17 @@ def explain_missed(threshold: ThresholdResult, selection: Slice, recording: Reco
     outcomes = sorted(by_outcome, key=lambda outcome: -len(by_outcome[outcome]))
     groups = [_describe_group(outcome, by_outcome[outcome], demand) for outcome in outcomes[:MAX_GROUPS]]
     return [Evidence(f"{missed.claim}{only}."), *groups]
+
+
+def missed_span(threshold: ThresholdResult, selection: Slice, recording: Recording) -> Span | None:
+    """Return the time span of the failed or slow operations that missed a threshold, or None if there are none."""
+    find = _finder_for(threshold)
+    if find is None or find in (_stale, _lost):  # Those operations succeeded, and the damage was done at another time.
+        return None
+    missed = find(threshold, selection, recording)
+    if missed is None or not missed.calls:
+        return None
+    return min(call.due_ns for call in missed.calls), max(call.last.time for call in missed.calls)
 
 
 # Which operations missed the threshold.

@@ -23,6 +23,7 @@ from chaosctl.analysis.history.files.search_documents import SweepDocument
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
 from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.searches import baseline_text, sweep_text
 from chaosctl.reports.searches.search_result import read_search_result
@@ -86,7 +87,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     summary = summary_of(run)
     case = SubElement(suite, "testcase", classname=str(suite.get("name")), name="verdict")
     lines = [summary.sentence, *(f"{row.name}: {row.text}" for row in summary.rows)]
-    lines += [*summary.reasons, *summary.doubts, *tables.problem_lines(run), summary.tested]
+    lines += [*summary.reasons, *quoted_lines(run), *summary.doubts, *tables.problem_lines(run), summary.tested]
     lines += [f"{label}: {text}" for label, text in summary.reproduction.items()]
 
     if (baseline := run.unmet_baseline) and (baseline.worse or summary.is_expected):

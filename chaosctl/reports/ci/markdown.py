@@ -17,6 +17,7 @@ from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.reports.details import failed_requests, tables
 from chaosctl.reports.details.evidence import explain_checks
+from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.text import diagram_lines
@@ -41,12 +42,14 @@ def render(run: StoredRun) -> str:
 
     The run may have been compared with a baseline, which holds the saved results of earlier runs. If that comparison
     did not pass, the report begins with it. If the run's own verdict is nevertheless as expected, the comparison is the
-    only news, and the rest is left out.
+    only news, and only the quoted logs follow.
     """
     if not run.unmet_baseline:
         return _render_run(run)
     if run.verdict is not None and run.verdict.as_expected:
-        return render_baseline(run.unmet_baseline)
+        lines = quoted_lines(run)
+        quotes = f"\n{_code_block(lines)}\n" if lines else ""
+        return render_baseline(run.unmet_baseline) + quotes
     return f"{render_baseline(run.unmet_baseline)}\n{_render_run(run)}"
 
 
@@ -115,7 +118,7 @@ def _opening_blocks(run: StoredRun) -> Iterator[str]:
 
     for quotes in summary.quotes:
         yield escape(quotes.heading())
-        yield _code_block(f"{quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in quotes.in_order())
+        yield _code_block(quotes.rows())
     if summary.verdict == "fail" and (diagram := summary.diagram):
         yield _code_block(diagram_lines(diagram, UNICODE, CODE_COLUMNS))
         if diagram.is_whole:

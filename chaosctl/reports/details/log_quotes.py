@@ -5,7 +5,7 @@
 
 We choose lines by how unusual they are, and never by keywords such as "error". Of the lines between the fault and the
 violation (log_windows.py), we prefer those whose template (log_templates.py) is rare, and was not printed before the
-first fault.
+first fault. Only a line that accompanies failed requests even without a fault ranks higher.
 """
 
 import json
@@ -15,12 +15,12 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.event_types.runner import Ready, Started
 from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine
+from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.spans import Span
 from chaosctl.reports.details.log_templates import MAX_RARE_COUNT, Template, TemplatedLogs, templated_logs_of
-from chaosctl.reports.details.log_windows import LOG_DELAY_NS, LogWindow, log_windows_of
+from chaosctl.reports.details.log_windows import LogWindow, log_windows_of
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.errors import ADAPTER_EXIT_PREFIX, SERVICE_EXIT_PREFIX
 from chaosctl.support.text import printable
@@ -80,6 +80,18 @@ class Quotes(NamedTuple):
 
     def in_order(self) -> list[Quote]:
         return sorted(self.ranked, key=lambda quote: (quote.line.time, quote.position))
+
+    def rows(self) -> list[str]:
+        """Return the quotes as plain text, in order of time."""
+        return [f"{quote.time}  {quote.node}  {quote.text}{quote.repeats}" for quote in self.in_order()]
+
+
+def quoted_lines(run: StoredRun) -> list[str]:
+    """Return all quotes of a run below their headings, as plain text."""
+    lines = []
+    for quotes in quotes_of(run):
+        lines += [quotes.heading(), *(f"  {row}" for row in quotes.rows())]
+    return lines
 
 
 def quotes_of(run: StoredRun) -> list[Quotes]:
@@ -152,8 +164,8 @@ def _by_dullness(groups: list[_LineGroup], logs: TemplatedLogs) -> list[list[_Li
     for group in groups:
         is_known = logs.first_printed_ns(group.template) < logs.first_fault_ns  # Such as what each election prints.
         is_frequent = len(group.lines) > MAX_RARE_COUNT
-        dullness = int(is_known) + int(is_frequent) + earlier_nodes[group.template]
-        by_dullness[dullness].append(group)
+        dullness = -1 if group.template in logs.symptoms else int(is_known) + int(is_frequent)
+        by_dullness[dullness + earlier_nodes[group.template]].append(group)
         earlier_nodes[group.template] += 1
     return [by_dullness[dullness] for dullness in sorted(by_dullness)]
 

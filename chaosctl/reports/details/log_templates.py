@@ -1,7 +1,8 @@
 """Sorts the lines of the services' logs by template, and tells which templates are routine.
 
 Lines that are equal apart from numbers, IDs and paths have the same *template*. A template is *routine* if the nodes
-print it all the time, as in an access log.
+print it all the time, as in an access log. But a bug that needs no fault prints its error all the time too. So a
+template whose lines coincide with failed requests is a *symptom*, and never routine.
 
 Time 0 is the start of the load, so what the nodes print during their first start has negative times.
 """
@@ -13,9 +14,13 @@ from functools import cache
 from itertools import pairwise
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LogLine, read_node_logs
+from chaosctl.analysis.history.calls import Call, calls_of
+from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine, read_node_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.records import NOT_SENT
+from chaosctl.analysis.history.spans import merge_spans, overlapping_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 MAX_RARE_COUNT = 3
@@ -49,6 +54,8 @@ class TemplatedLogs(NamedTuple):
     """The template of each line, in the order of `lines`."""
     by_template: dict[Template, list[LogLine]]
     routine: set[Template]
+    symptoms: set[Template]
+    """The templates that coincide with failed requests, of those that seem routine or appear before the first fault."""
     first_fault_ns: int
 
     def first_printed_ns(self, template: Template) -> int:
@@ -64,11 +71,39 @@ def templated_logs_of(run: StoredRun) -> TemplatedLogs:
             by_template[template].append(line)
         phases = Phases.of(run.recording)
         routine = {template for template, alike in by_template.items() if _is_routine(alike, phases)}
+        first_fault_ns = phases.faults_start_ns or 0
+        early = {template for template, alike in by_template.items() if 0 <= alike[0].time < first_fault_ns}
+        failures = _FailureTimes(run.recording)
+        symptoms = {template for template in routine | early if failures.coincide_with(by_template[template])}
         run.recording.cache[templated_logs_of] = TemplatedLogs(
-            lines, templates, by_template, routine, phases.faults_start_ns or 0
+            lines, templates, by_template, routine - symptoms, symptoms, first_fault_ns
         )
     logs: TemplatedLogs = run.recording.cache[templated_logs_of]
     return logs
+
+
+class _FailureTimes:
+    """The times at which a program may have logged why a request failed."""
+
+    def __init__(self, recording: Recording) -> None:
+        calls = calls_of(recording)
+        failed = [call for call in calls if _has_failed_in_program(call)]
+        self._spans = merge_spans([(call.invoked.time, call.last.time + LOG_DELAY_NS) for call in failed])
+        load_ns = max([0, *(call.last.time for call in calls)]) + LOG_DELAY_NS
+        self._share_of_run = total_length_ns(self._spans) / load_ns
+
+    def coincide_with(self, lines: Sequence[LogLine]) -> bool:
+        """Return whether the ratio of lines at these times is nearer to 1 than to the ratio that chance would give."""
+        share = sum(self._contain(line.time) for line in lines) / len(lines)
+        return 1 - share <= share - self._share_of_run
+
+    def _contain(self, time_ns: int) -> bool:
+        return bool(overlapping_spans(self._spans, (time_ns, time_ns + 1)))
+
+
+def _has_failed_in_program(call: Call) -> bool:
+    has_arrived = call.error not in (NOT_SENT, "connection-refused") and not call.last.no_connection
+    return has_arrived and not call.is_in_time
 
 
 def _templates_of(lines: Iterable[LogLine]) -> list[Template]:

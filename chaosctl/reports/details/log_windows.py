@@ -1,13 +1,19 @@
-"""Finds the time between a fault and the violation, in which the services' logs may explain a failure."""
+"""Finds the time in which the services' logs may explain a failure.
+
+For a check, that is the time between a fault and the violation. For a threshold, it is the time of the requests that
+missed it, which may be before any fault.
+"""
 
 from typing import NamedTuple
 
+from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.effects import final_reading
-from chaosctl.analysis.history.files.findings import CheckResult, Rank
-from chaosctl.analysis.history.files.node_logs import has_timed_logs
+from chaosctl.analysis.history.files.findings import CheckResult, Rank, ThresholdResult
+from chaosctl.analysis.history.files.node_logs import LOG_DELAY_NS, has_timed_logs
 from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.analysis.verdict.blame import (
     action_behind,
     blamed_fault,
@@ -18,12 +24,9 @@ from chaosctl.analysis.verdict.blame import (
 from chaosctl.reports.details.anomalies import BlamedFaults, distinct_causes, failed_checks
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable
-from chaosctl.support.units import END_OF_TIME, NS_PER_MS
+from chaosctl.support.units import END_OF_TIME
 
 MAX_CAUSES = 4
-
-LOG_DELAY_NS = 50 * NS_PER_MS
-"""A program may log a step just after others have seen it, and its line takes a moment to reach the runner."""
 
 
 class LogWindow(NamedTuple):
@@ -38,11 +41,44 @@ class LogWindow(NamedTuple):
 
 
 def log_windows_of(run: StoredRun) -> list[LogWindow]:
-    """Return a window for each cause of a failure."""
-    if run.verdict is None or run.verdict.verdict != "fail" or not has_timed_logs(run):
+    """Return a window for each cause of a failure, or for the failed requests of a run that cannot pass either."""
+    if run.verdict is None or not has_timed_logs(run):
         return []
+    if run.verdict.verdict != "fail":
+        calls = _suspect_failures(run)
+        if not calls:
+            return []
+        return [_window_of_requests(min(call.due_ns for call in calls), max(call.last.time for call in calls))]
     windows = [_window_of_check(run, anomaly.check, cause) for anomaly, cause in distinct_causes(run)[:MAX_CAUSES]]
-    return windows or [_window_of_threshold(run.recording)]
+    windows += _windows_of_missed_spans(run.verdict.thresholds, windows)
+    return windows[:MAX_CAUSES] or [_window_of_threshold(run.recording)]
+
+
+def _windows_of_missed_spans(thresholds: list[ThresholdResult], of_checks: list[LogWindow]) -> list[LogWindow]:
+    """Return when requests missed a threshold. A span that begins in a check's window would only repeat its lines."""
+    spans = [each.missed_span_ns for each in thresholds if each.result == "fail" and each.missed_span_ns]
+    windows = []
+    for start_ns, end_ns in merge_spans(spans):
+        if not any(window.start_ns <= start_ns <= window.end_ns for window in of_checks):
+            windows.append(_window_of_requests(start_ns, end_ns))
+    return windows
+
+
+def _suspect_failures(run: StoredRun) -> list[Call]:
+    """Return the failed requests that may explain why a run is worse than its baseline, or unknown."""
+    failed = [call for call in calls_of(run.recording) if not call.is_in_time and call.due_ns >= 0]
+    changes = run.baseline.changes if run.baseline else []
+    if any(change.is_worse and change.what != "latency-p50" for change in changes):  # Failures explain no median.
+        return failed
+    if run.verdict and run.verdict.verdict == "unknown":  # A system must work before faults can test it.
+        first_fault_ns = min((fault.start_ns for fault in Phases.of(run.recording).faults), default=END_OF_TIME)
+        return [call for call in failed if call.last.time < first_fault_ns]
+    return []
+
+
+def _window_of_requests(start_ns: int, end_ns: int) -> LogWindow:
+    period = f"while requests failed or were slow ({time_text(start_ns)} to {time_text(end_ns)})"
+    return LogWindow(check="", start_ns=start_ns, end_ns=end_ns + LOG_DELAY_NS, violation_ns=None, period=period)
 
 
 def _window_of_check(run: StoredRun, name: str, cause: BlamedFaults) -> LogWindow:
@@ -75,7 +111,7 @@ def _window_of_check(run: StoredRun, name: str, cause: BlamedFaults) -> LogWindo
 
 
 def _window_of_threshold(recording: Recording) -> LogWindow:
-    """Return the window of a run in which only a threshold has failed. Any fault may have caused that."""
+    """Return the window of a threshold without failed or slow requests. Any fault may have made it fail."""
     first_fault = next(iter(Phases.of(recording).faults), None)
     start_ns, since = _start_at(first_fault, recording)
     return LogWindow(check="", start_ns=start_ns, end_ns=END_OF_TIME, violation_ns=None, period=f"since {since}")

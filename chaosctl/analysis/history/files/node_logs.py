@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.support.units import NS_PER_MS
 
 LOG_FILE = "stderr.log"
 TIMES_FILE = "stderr.times"
@@ -34,6 +35,9 @@ MAX_READ_LINES = 2 * FULL_LINES
 """Per file. Only a folder that chaosctl did not write has more."""
 
 MAX_LINE_BYTES = 2000
+
+LOG_DELAY_NS = 50 * NS_PER_MS
+"""A program may log a step just after others have seen it, and its line takes a moment to reach the runner."""
 
 TIMES_ROW = re.compile(rb"^(\d{1,18}) (\d{1,18})\n", re.MULTILINE)
 COLOUR = re.compile(rb"\x1b\[[\d;]*m")
