@@ -109,6 +109,8 @@ class FaultNeed(Enum):
     """TCP connections between the nodes."""
     STREAMS = auto()
     """A proxy that carries those connections."""
+    PORTS = auto()
+    """Programs that listen at ports."""
     LABELS = auto()
     """A proxy that reads the messages in those connections."""
 
@@ -140,8 +142,6 @@ class FaultTable(TableModel):
     """The keys of a short, valid fault of this kind. It follows the errors of a wrong one."""
     can_hit_one_message: ClassVar[bool] = False
     """Whether it can affect a single message inside a TCP stream."""
-    cuts_links: ClassVar[bool] = False
-    """Whether it blocks whole links, and lists them in the recording."""
     reorders_links: ClassVar[bool] = False
     """Whether its purpose is to let messages overtake each other on a link, which `network.ordered` rules out."""
     is_instant: ClassVar[bool] = False
@@ -187,6 +187,15 @@ class FaultTable(TableModel):
             return ""
         found = re.search(FILE_POINT, self.when.point or "")
         return found[0] if found else ""
+
+    @property
+    def cuts_links(self) -> bool:
+        """Whether it blocks whole links, and lists them in the recording."""
+        return False
+
+    def selected_port(self) -> int | None:
+        """Return the fault's `port`, if its kind has that key. All other traffic on its links then passes."""
+        return None
 
     def awaited_leadership(self) -> AwaitedLeadership | None:
         """Return the fault's `until`, if its kind has that key and the value is TAKEOVER or ONE_LEADER."""
@@ -238,6 +247,8 @@ class FaultTable(TableModel):
     def requirements(self) -> Iterator[Requirement]:
         """Yield what this fault needs from the subject. Validation reports the first requirement that is not met."""
         yield Requirement("kind", FaultNeed.OWN_PROCESSES)
+        if self.selected_port():
+            yield Requirement("port", FaultNeed.PORTS)
 
     @classmethod
     def why_not_on_this_machine(cls) -> str:

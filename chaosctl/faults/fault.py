@@ -110,7 +110,7 @@ class Fault(FaultTable):
 
     def link_phrase(self, hit: Hit, names: Names) -> str:
         """Return which links it affects, with a leading space: " between n1 and n2", " from n1 to the leader"."""
-        return f" between {names.of(hit.targets)}"
+        return f" between {names.of(hit.targets)}{self.port_phrase()}"
 
     def remark(self, hit: Hit, label: str) -> str:
         """Return what a diagram notes beside a message with this label that the fault has affected."""
@@ -131,7 +131,14 @@ class Fault(FaultTable):
 
     def advice_for_effect(self) -> str:
         """Return advice for the user if the fault has affected nothing: a sentence without a full stop, or ""."""
+        if port := self.selected_port():
+            return f"Check that these nodes reach each other at port {port}, because `port` spares clients"
         return ""
+
+    def port_phrase(self) -> str:
+        """Return " on port 7001", or "" if the fault selects no port."""
+        port = self.selected_port()
+        return f" on port {port}" if port else ""
 
 
 def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[str]) -> Target | None:

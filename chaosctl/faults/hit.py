@@ -25,6 +25,8 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The sides of a partition, if they do not overlap."""
     cuts: list[Annotated[list[str], msgspec.Meta(min_length=2, max_length=2)]] = []
     """The links that a partition blocks, as [sender, receiver]."""
+    port_cuts: list[Annotated[list[str], msgspec.Meta(min_length=2, max_length=2)]] = []
+    """The links on which a partition blocks one port. The nodes stay connected, so it has no `cuts` or `groups`."""
     label: str = ""
     """The label of the message that fired the trigger, such as "COMMIT", if the fault hits only that message."""
     point: str = ""
@@ -35,3 +37,8 @@ class Hit(msgspec.Struct, kw_only=True, omit_defaults=True):
     """When the nodes of a pause with `head_start` resume, unless the fault is healed first."""
     fired_by: str | None = None
     """The node or client that fired the trigger, if any."""
+
+    @property
+    def partitioned_links(self) -> list[list[str]]:
+        """The links that a partition has chosen, whether it blocks all their ports or one."""
+        return self.cuts or self.port_cuts

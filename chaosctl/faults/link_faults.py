@@ -90,6 +90,9 @@ class LinkFault(Fault):
     """Affects only the messages of this type. Default: every type."""
     match: Match | None = None
     """Affects only certain messages, such as the third one of a type."""
+    port: int | None = Field(None, ge=1, le=65535)
+    """Affects only the TCP connections between nodes to this port of a service, such as 7001 for `{peers:7001}`.
+    Default: every port, and the requests of clients."""
     until: When | Literal["one-leader"] | None = None
     """Ends the fault at a message, an event or a point in the code. With `one-leader`, a step of a service outlasts its
     `duration` while there are two leaders."""
@@ -120,6 +123,9 @@ class LinkFault(Fault):
                 return True
         return False
 
+    def selected_port(self) -> int | None:
+        return self.port
+
     # Validation when a file is loaded.
 
     def contradictions(self) -> Iterator[Contradiction]:
@@ -130,6 +136,10 @@ class LinkFault(Fault):
             yield Contradiction("", "choose messages either by `target`, by `from` and `to`, or by `match`.")
         if self.match is not None and self.message is not None:
             yield Contradiction("", "write the message type inside `match`: match = { message = ... }.")
+        if self.port and self.selects_messages:
+            yield Contradiction("port", "selects whole connections, so it cannot have a `message` or a `match`.")
+        if self.port and self.names_only_clients:
+            yield Contradiction("port", "selects only connections between nodes. Remove it to affect clients.")
 
     def requirements(self) -> Iterator[Requirement]:
         yield from super().requirements()
@@ -181,7 +191,7 @@ class LinkFault(Fault):
         """
         if not self.can_hit_one_message or self.when is None or not self.when.message:
             return False
-        selectors = (self.target, self.source, self.dest, self.message, self.match)
+        selectors = (self.target, self.source, self.dest, self.message, self.match, self.port)
         timing = (self.duration, self.ends_at(), self.every)
         return all(value is None for value in (*selectors, *timing))
 
@@ -206,7 +216,7 @@ class LinkFault(Fault):
         def matches(source: str, dest: str, message_type: str) -> bool:
             return wanted_type in (None, message_type) and is_on_link(source, dest)
 
-        effect = Effect(matches)
+        effect = Effect(matches, port=self.port)
         if control.has_labels and self.can_hit_one_message:
             occurrence.wanted_label = wanted_type
             effect.selects_by_label = wanted_type is not None
@@ -268,6 +278,9 @@ class LinkFault(Fault):
         return 1.0
 
     def link_phrase(self, hit: Hit, names: Names) -> str:
+        return self._ends_phrase(hit, names) + self.port_phrase()
+
+    def _ends_phrase(self, hit: Hit, names: Names) -> str:
         if hit.sources and set(hit.sources) == set(hit.dests):
             is_everywhere = set(hit.sources) == set(names.all_nodes)
             return " between nodes" if is_everywhere else f" between {name_nodes(hit.sources)}"

@@ -82,7 +82,6 @@ class Partition(Fault):
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
-    cuts_links = True
     silences_node = True
     may_meet_no_traffic = True
     noun = "partition"
@@ -98,6 +97,9 @@ class Partition(Fault):
     """With `one-way`: the senders whose messages are lost. With `link`: one end of the link."""
     dest: TargetField | None = Field(None, alias="to")
     """With `one-way`: the receivers that miss the messages. With `link`: the other end."""
+    port: int | None = Field(None, ge=1, le=65535)
+    """Blocks only the TCP connections between nodes to this port of a service, such as 7001 for `{peers:7001}`. The
+    nodes stay connected, so there is no majority or minority side. Default: every port."""
     follower: int | None = Field(None, ge=1)
     """Which follower loses its `link` from `leader` to `follower` in a `stepwise` run, counted in the order of the
     nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
@@ -106,6 +108,13 @@ class Partition(Fault):
     5 s, the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
     `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while there are two leaders. Both need
     `stepwise`, and wait at most for `recovery_timeout`."""
+
+    @property
+    def cuts_links(self) -> bool:
+        return self.port is None
+
+    def selected_port(self) -> int | None:
+        return self.port
 
     def stepwise_only_keys(self) -> list[str]:
         keys = super().stepwise_only_keys()
@@ -141,6 +150,8 @@ class Partition(Fault):
             yield Contradiction("target", f"must be one node, because a {self.shape} has only one centre.")
         if self.follower and (self.shape, self.source, self.dest) != ("link", "leader", "follower"):
             yield Contradiction("follower", 'needs shape = "link", from = "leader" and to = "follower".')
+        if self.port and self.is_failover():
+            yield Contradiction("until", "awaits a failover, which one blocked `port` need not cause. Use `duration`.")
         yield from takeover_contradictions(self, silences_target=self.shape == "isolate")
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
@@ -151,7 +162,7 @@ class Partition(Fault):
             _check_groups(scope, self.groups, (*path, "groups"))
 
     def has_sides(self) -> bool:
-        return self.shape in (None, "isolate")
+        return self.cuts_links and self.shape in (None, "isolate")
 
     def target_kinds(self) -> tuple[TargetKind, ...]:
         return ("node", "maelstrom-service")
@@ -163,18 +174,22 @@ class Partition(Fault):
 
         layout = self._lay_out(occurrence, control)
         occurrence.targets = list(layout.targets)
-        occurrence.groups = list(layout.sides)
-        occurrence.cuts = [[source, dest] for source, dest in layout.cuts]
+        links = [[source, dest] for source, dest in layout.cuts]
+        if self.cuts_links:
+            occurrence.groups = list(layout.sides)
+            occurrence.cuts = links
+        else:
+            occurrence.port_cuts = links
         if self.shape == "isolate":
             occurrence.regions = named_regions(self.target, control)
         if layout.ends is not None:
             occurrence.sources, occurrence.dests = layout.ends
-        occurrence.effect = _blocking_effect(layout, control)
+        occurrence.effect = _blocking_effect(layout, self.port, control)
         return None if layout.cuts else "it had no link to block"
 
     def fixed_to(self, hit: Hit, length: Range, regions: Collection[str]) -> Self:
-        senders = {source for source, _ in hit.cuts}
-        receivers = {dest for _, dest in hit.cuts}
+        senders = {source for source, _ in hit.partitioned_links}
+        receivers = {dest for _, dest in hit.partitioned_links}
         keys: dict[str, object] = {
             "source": chosen_nodes(self.source, hit.sources or sorted(senders), regions),
             "dest": chosen_nodes(self.dest, hit.dests or sorted(receivers), regions),
@@ -188,7 +203,11 @@ class Partition(Fault):
         return "a " + self.clause_about("partition", hit, names)
 
     def clause_about(self, subject: str, hit: Hit, names: Names) -> str:
-        """Return a clause such as "partition isolates n2". `subject` is what it calls the partition.
+        """Return a clause such as "partition isolates n2". `subject` is what it calls the partition."""
+        return self._links_clause(subject, hit, names) + self.port_phrase()
+
+    def _links_clause(self, subject: str, hit: Hit, names: Names) -> str:
+        """Return the clause without its port.
 
         We describe the first of these that the partition has: a named shape, groups of nodes, or blocked links. If the
         links are exactly those between two groups, we describe those groups.
@@ -203,12 +222,12 @@ class Partition(Fault):
             members = f": {names.of(hit.targets)}" if hit.targets else ""
             return f"{subject} isolates the {plural(len(hit.regions), 'region')} {name_nodes(hit.regions)}{members}"
 
-        groups = hit.groups or sides_of({(source, dest) for source, dest in hit.cuts}, names.all_nodes)
+        groups = hit.groups or sides_of({(source, dest) for source, dest in hit.partitioned_links}, names.all_nodes)
         if hit.groups or len(groups) == 2:
             return f"{subject} {_split_phrase(groups, names)}"
-        if self.shape == "one-way" and hit.cuts:
-            return f"one-way {subject} blocks all messages{_direction_phrase(hit.cuts, names)}"
-        undirected_links = {frozenset(link) for link in hit.cuts}
+        if self.shape == "one-way" and hit.partitioned_links:
+            return f"one-way {subject} blocks all messages{_direction_phrase(hit.partitioned_links, names)}"
+        undirected_links = {frozenset(link) for link in hit.partitioned_links}
         return f"{subject} blocks {len(undirected_links)} links"
 
     def remark(self, hit: Hit, label: str) -> str:
@@ -379,7 +398,7 @@ def chain_cuts(nodes: Sequence[str]) -> list[Cut]:
 # From blocked links to the effect on messages.
 
 
-def _blocking_effect(layout: _ResolvedPartition, control: Control) -> Effect:
+def _blocking_effect(layout: _ResolvedPartition, port: int | None, control: Control) -> Effect:
     """Return the effect that blocks the links of a partition.
 
     The cuts do not name clients. So a client counts as its *home*: a node, or a region without a serving node.
@@ -392,7 +411,7 @@ def _blocking_effect(layout: _ResolvedPartition, control: Control) -> Effect:
         link = (home(source) or source, home(dest) or dest)
         return link in cuts or (source in cut_off_nodes and dest in MAELSTROM_SERVICES)
 
-    return Effect(matches, cut=True)
+    return Effect(matches, port=port, cut=True)
 
 
 def _disjoint_sides(groups: list[list[str]], control: Control) -> list[list[str]]:

@@ -76,6 +76,11 @@ class FaultRow(Hit, kw_only=True):
         return self.phase == "applied" and (self.fault.stops_node_as == "down" or self.is_upgrade)
 
     @property
+    def silences_node(self) -> bool:
+        """Whether the fault keeps a node from reaching others. With one blocked port, heartbeats may still pass."""
+        return self.fault.silences_node and self.fault.selected_port() is None
+
+    @property
     def trigger(self) -> str:
         """In an applied row, the type of the message or the name of the event that started the fault, or ""."""
         when = self.fault.when

@@ -86,7 +86,7 @@ class Crash(FaultTable):
 
 
 class Partition(FaultTable):
-    cuts_links = True
+    cuts_links = property(lambda _self: True)
 
     kind: Literal["partition"] = "partition"
     groups: list[list[str]] = []  # noqa: RUF012 - pydantic copies it.

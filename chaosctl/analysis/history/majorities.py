@@ -59,6 +59,8 @@ class ClusterState:
         for row in (*active, *filter(_may_outlast_its_end, ended)):
             if isinstance(row.fault, LinkFault):
                 self._disturbed_links.update(_links_of(row, nodes))
+            elif row.port_cuts:
+                self._disturbed_links.update((source, dest) for source, dest in row.port_cuts)
             elif not row.fault.cuts_links:  # A partition touches no node, and we have its cuts already.
                 # A fault of nodes, or a command, touches its targets. We do not know what any other fault touches, such
                 # as a kind that the user wrote, so we assume that it touches all nodes.

@@ -211,7 +211,7 @@ def _hits_leader(row: FaultRow, term: LeaderTerm, recording: Recording) -> bool:
     """Return whether a fault targets the leader of a term, or leaves it without a majority."""
     if isinstance(row.fault, Operator) and _is_promotion(row, term, recording):
         return False
-    if not row.cuts and not row.groups:
+    if not row.partitioned_links and not row.groups:
         return term.node in row.targets
     reachable = set(recording.info.nodes) - _separated_from(term.node, row)
     return not quorum_at(recording, row.time).is_met_by(reachable)
@@ -229,8 +229,8 @@ def _is_promotion(command: FaultRow, term: LeaderTerm, recording: Recording) -> 
 
 def _separated_from(leader: str, row: FaultRow) -> set[str]:
     """Return the nodes that a partition separates from the leader; none for any other fault."""
-    if row.cuts:  # A link that is blocked in either direction is useless.
-        leader_links = [link for link in row.cuts if leader in link]
+    if row.partitioned_links:  # A link that is blocked in either direction is useless.
+        leader_links = [link for link in row.partitioned_links if leader in link]
         return set().union(*leader_links) - {leader}
     other_groups = [group for group in row.groups if leader not in group]
     return set().union(*other_groups)
@@ -250,7 +250,7 @@ def _failover_after(observed: Observed, term: LeaderTerm, faults: list[FaultPeri
 
 
 def _silences_until_repair(fault: FaultPeriod) -> bool:
-    return fault.is_cut_short and fault.row.fault.silences_node
+    return fault.is_cut_short and fault.row.silences_node
 
 
 def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_ns: int) -> FaultPeriod | None:
@@ -266,7 +266,7 @@ def _fault_that_ended_term(observed: Observed, faults: list[FaultPeriod], ended_
     started_faults = [fault for fault in faults if fault.start_ns <= ended_ns]
     active_faults = [fault for fault in started_faults if ended_ns <= fault.end_ns]
     for fault in active_faults:
-        if fault.row.fault.silences_node:
+        if fault.row.silences_node:
             return fault
 
     latest_fault = started_faults[-1]

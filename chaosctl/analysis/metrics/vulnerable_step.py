@@ -56,7 +56,7 @@ def missed_step(recording: Recording) -> MissedStep | None:
     if recording.info.setup.has_drawn_faults:  # The user has no fault to aim.
         return None
     observed = Observed(recording)
-    outages = [fault for fault in observed.phases.faults if fault.row.fault.silences_node]
+    outages = [fault for fault in observed.phases.faults if fault.row.silences_node]
     for fault in sorted(outages, key=_length_ns, reverse=True):
         trigger = _trigger_for(fault.row, step, recording)
         if not trigger:

@@ -53,9 +53,10 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     applied = [row for row in recording.faults if row.phase == "applied"]
     disk_faults = {row.name for row in applied if _needs_disk_calls(recording, row.fault)}
     any_effect = any(row.touched for row in recording.faults)
-    if not recording.info.sees_messages and applied and not any_effect and not disk_faults:
+    has_exact_advice = disk_faults or any(row.fault.selected_port() for row in applied)
+    if not recording.info.sees_messages and applied and not any_effect and not has_exact_advice:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead. A disk fault
-        # has more exact advice, in MISSED_CALLS.
+        # has more exact advice, in MISSED_CALLS, and so has a fault on one port.
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
         return
@@ -150,6 +151,8 @@ def _is_excused_from_effect(recording: Recording, history: _FaultHistory) -> boo
     separate nodes that exchange no messages, as in a correct generator of unique IDs.
     """
     if recording.info.subject_kind == "pattern":
+        return False
+    if history.fault.selected_port():  # The user expects traffic there, and may have named the wrong port.
         return False
     if recording.info.setup.is_stepwise and history.last_row.met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.

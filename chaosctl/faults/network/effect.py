@@ -32,6 +32,8 @@ class Effect:
     # Which messages it selects.
 
     matches: MessageFilter
+    port: int | None = None
+    """If set, select only the traffic of the TCP connections to this port."""
     message_id: int | None = None
     """If set, select only the message with this ID, and ignore `matches`, `skip` and `limit`."""
     selects_by_label: bool = False
@@ -105,11 +107,15 @@ class Effect:
         """
         return bool(self.loss or self.duplicate or self.reorder)
 
+    def covers(self, source: str, dest: str, message_type: str, port: int | None) -> bool:
+        """Return whether such traffic passes both `port` and `matches`. Unlike `selects`, this counts nothing."""
+        return (self.port is None or self.port == port) and self.matches(source, dest, message_type)
+
     def selects(self, message: MessageInTransit) -> bool:
         """Return whether the effect applies to a message, and count the message for `skip` and `limit`."""
         if self.message_id is not None:
             return message.id == self.message_id
-        if not self.matches(message.source, message.dest, message.type):
+        if not self.covers(message.source, message.dest, message.type, message.port):
             return False
         if not self.skip and self.limit is None:
             return True

@@ -26,6 +26,8 @@ class MessageInTransit(msgspec.Struct, gc=False):  # Three times faster to creat
     type: str
     size: int
     """In bytes."""
+    port: int | None = None
+    """For TCP data in either direction: the server's port of its connection, by its number in the experiment file."""
 
 
 class Link(msgspec.Struct):

@@ -130,7 +130,7 @@ class Network:
             return Delivery((), dropped="loss")
         return Delivery(self._ordered.arrivals(message, times, now_ns) if self._ordered else tuple(times))
 
-    def intercept(self, labelled: LabelledMessage) -> Interception:
+    def intercept(self, labelled: LabelledMessage, port: int | None = None) -> Interception:
         """Apply the effects that select a message inside a TCP stream.
 
         The proxy afterwards passes the message's bytes to `route`, like all other bytes. The latency of the link and
@@ -140,7 +140,7 @@ class Network:
         """
         if not self._effects:
             return _UNTOUCHED
-        message = MessageInTransit(labelled.id, labelled.source, labelled.dest, type=labelled.label, size=0)
+        message = MessageInTransit(labelled.id, labelled.source, labelled.dest, type=labelled.label, size=0, port=port)
         delay_ns = 0
         ending: Interception | None = None
         for effect in self._effects:
@@ -200,17 +200,19 @@ class Network:
 
     # The state of links, for the TCP proxy and the packet switch.
 
-    def is_clear(self, source: str, dest: str) -> bool:
+    def is_clear(self, source: str, dest: str, port: int | None = None) -> bool:
         """Return whether `route` would let TCP data over this link arrive at once, and no fault would count it."""
-        if self._effects and any(effect.matches(source, dest, TCP_DATA) for effect in self._effects):
+        if self._effects and any(effect.covers(source, dest, TCP_DATA, port) for effect in self._effects):
             return False
         # After a power cut, the proxy must check for each connection whether its sender is gone.
         return not self.power_cuts.get(source) and self._links[source, dest, TCP_DATA].fixed_ns == 0
 
-    def bandwidth(self, source: str, dest: str) -> float | None:
+    def bandwidth(self, source: str, dest: str, port: int | None = None) -> float | None:
         """Return the bytes per second to which faults limit the connections over a link; None without a limit."""
         limits = [
-            effect.bandwidth for effect in self._effects if effect.bandwidth and effect.matches(source, dest, TCP_DATA)
+            effect.bandwidth
+            for effect in self._effects
+            if effect.bandwidth and effect.covers(source, dest, TCP_DATA, port)
         ]
         return min(limits, default=None)
 
@@ -224,7 +226,7 @@ class Network:
         no_type = ""  # A cut of only one type of message does not match this, so it does not count as a blocked link.
         blocked: set[LinkEnds] = set()
         for cut in self._cuts:
-            blocked.update((source, dest) for source, dest in links if cut.matches(source, dest, no_type))
+            blocked.update((source, dest) for source, dest in links if cut.covers(source, dest, no_type, port=None))
         return blocked
 
     # The start and end of effects.
@@ -329,7 +331,7 @@ class Network:
         )
 
     def _cuts_of(self, message: MessageInTransit) -> list[Effect]:
-        return [cut for cut in self._cuts if cut.matches(message.source, message.dest, message.type)]
+        return [cut for cut in self._cuts if cut.covers(message.source, message.dest, message.type, message.port)]
 
     def _notify_spent(self, effects: list[Effect]) -> None:
         """Call `on_spent`, at most once, for each effect that is *spent*: it has hit as many messages as it may."""

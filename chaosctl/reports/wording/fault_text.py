@@ -97,8 +97,9 @@ def occurrence_name(fault: FaultPeriod, all_faults: Sequence[FaultPeriod]) -> st
 
 
 def affected_nodes(row: FaultRow) -> str:
-    """Return the sides of a partition, "n1 | n2,n3", or else the targets."""
-    return " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
+    """Return the sides of a partition, "n1 | n2,n3", or else the targets, with any port."""
+    nodes = " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
+    return (nodes + row.fault.port_phrase()).lstrip()
 
 
 def fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:

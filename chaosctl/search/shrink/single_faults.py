@@ -66,7 +66,11 @@ def _shape_keys(fault: Fault, period: FaultPeriod, recording: Recording) -> dict
     if not (isinstance(fault, Partition) and fault.shape in PHRASE_BY_SHAPE):
         return {}
     pairs = map(list, combinations(recording.info.nodes, 2))
-    return {"shape": None, "target": None, "groups": [pair for pair in pairs if pair not in period.row.cuts]}
+    return {
+        "shape": None,
+        "target": None,
+        "groups": [pair for pair in pairs if pair not in period.row.partitioned_links],
+    }
 
 
 def _exactly(time_ns: int) -> Range:

@@ -194,7 +194,7 @@ NARROW_DELAY_S = Range(0.01, 0.6)
 
 def _draw_scope(fault: LinkFault, node: str, message_names: Sequence[str], random: Random) -> FieldChanges:
     """Return the field changes that aim a fault at one message type, one node, or both."""
-    is_aimed_by_file = fault.match is not None or fault.message is not None or fault.target is not None
+    is_aimed_by_file = fault.selects_messages or fault.target is not None or fault.port is not None
     if is_aimed_by_file:
         return {}
     changes: FieldChanges = {}

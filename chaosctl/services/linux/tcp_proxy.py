@@ -44,6 +44,8 @@ class _ProxyPort:
     """One port of a node. The program listens at `inside_port`, and the proxy's `listener` at `outside_port`."""
 
     node: str
+    number: int
+    """What the experiment file calls the port."""
     inside_port: int
     outside_port: int
     listener: socket.socket
@@ -67,7 +69,7 @@ class TcpProxy(Carrier):
             for node in nodes:
                 for number in port_numbers:
                     listener = resources.enter_context(self._loopback.new_socket())
-                    self.port_mappings[node, number] = self._listen(node, reservations.reserve(), listener)
+                    self.port_mappings[node, number] = self._listen(node, number, reservations.reserve(), listener)
             self._resources = resources.pop_all()
         self.namespaces = dict.fromkeys(nodes, self._loopback.namespaces)
 
@@ -95,11 +97,11 @@ class TcpProxy(Carrier):
         if len(self._nodes) > 1:  # Twice, because some sockets count only if they last.
             await watch_for_udp(self._loopback, self.port_mappings, run, intervals_s=(0, 0))
 
-    def _listen(self, node: str, inside_port: int, listener: socket.socket) -> PortMapping:
+    def _listen(self, node: str, number: int, inside_port: int, listener: socket.socket) -> PortMapping:
         listener.bind((HOST, 0))
         listener.listen(LISTEN_BACKLOG)
         _host, outside_port = listener.getsockname()
-        self._ports.append(_ProxyPort(node, inside_port, outside_port, listener))
+        self._ports.append(_ProxyPort(node, number, inside_port, outside_port, listener))
         return PortMapping(inside=f"{HOST}:{inside_port}", outside=f"{HOST}:{outside_port}")
 
     async def _serve(
@@ -116,7 +118,9 @@ class TcpProxy(Carrier):
             return
 
         with upstream, ExitStack() as later_sockets:
-            server = Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
+            server = Endpoint(
+                trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node], port=port.number
+            )
             # A hold may close the connection to the server, and open another (`Endpoint.disconnect_during`).
             server.new_socket = lambda: later_sockets.enter_context(self._loopback.new_socket())
             await forwarder.forward(client, server, Address(HOST, port.inside_port))
@@ -201,7 +205,7 @@ class Forwarder:
     def _end_connections(self, effect: Effect) -> None:
         """Make the servers forget the open connections that an effect selects. A client may get a reset too."""
         for client, server in self._server_by_client.items():
-            if all(effect.matches(source, server.nodes[0], TCP_DATA) for source in client.nodes):
+            if all(effect.covers(source, server.nodes[0], TCP_DATA, server.port) for source in client.nodes):
                 server.has_forgotten.set()
                 if effect.resets_idle:
                     client.reset()

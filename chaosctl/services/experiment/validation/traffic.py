@@ -9,12 +9,14 @@ In an application, chaosctl also reads the TCP streams, and gives each message a
 then can a fault select single messages between services.
 """
 
-from chaosctl.experiment.fault_table import FaultNeed
+from chaosctl.experiment.fault_table import FaultNeed, FaultTable
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.faults.link_faults import Duplicate, LinkFault, Status
-from chaosctl.services.experiment.connections import packet_settings, transport_of
+from chaosctl.services.experiment.connections import packet_settings, ports_of, transport_of
 from chaosctl.services.experiment.model import ServiceExperiment
+from chaosctl.services.experiment.systems import system_loader
 from chaosctl.support.answer_labels import AnswerKind
 
 NEEDS_LABELS = 'needs labels, which messages have only with network = "streams".'
@@ -68,6 +70,24 @@ def check_labels(scope: Scope[ServiceExperiment]) -> None:
             messages.append(fault.message_type)
         if any(message not in (None, *client_messages(experiment)) for message in messages):
             scope.diagnostics.add(("faults", number), NEEDS_LABELS, at_key=True)
+
+
+def check_port(scope: Scope[ServiceExperiment], fault: FaultTable, path: KeyPath) -> None:
+    """Report a `port` that no service has, or whose traffic does not pass the TCP proxy."""
+    system = scope.experiment.system
+    if isinstance(fault, LinkFault) and fault.needs_packets:
+        problem = f'works only for TCP streams, but "{fault.kind}" affects packets.'
+        scope.diagnostics.add(path, f"{problem} Use a partition, a delay or a reset.", at_key=True)
+    elif transport_of(scope.experiment) == "packets":
+        problem = 'works only with network = "streams", but these nodes exchange packets.'
+        scope.diagnostics.add(path, f"{problem} Remove it to affect all ports.", at_key=True)
+    elif not system.compose:  # A container may listen at ports that no file declares.
+        ports: set[int] = set()
+        for service in system.services.values():
+            ports.update(ports_of(service, system, system_loader(scope.catalogue)))
+        if fault.selected_port() not in ports:
+            valid = f" Valid: {join_names([str(port) for port in sorted(ports)])}." if ports else ""
+            scope.diagnostics.add(path, f"no service has the port {fault.selected_port()}.{valid}")
 
 
 def check_link_fault(scope: Scope[ServiceExperiment], fault: LinkFault, path: KeyPath) -> None:
