@@ -175,7 +175,8 @@ class FaultTable(TableModel):
     """Adapts a step of a `stepwise` run to the system, as the default plan does. The step begins when there is exactly
     one leader. A fault of 2.5 s or more is extended to outlast an election, and continues while a healthy majority has
     no leader or is unavailable. If no failover happens, the step is retried once after a pause. The step is skipped if
-    its links were idle even in a failover. If it stops a majority of the nodes, its downtime is reported separately."""
+    its links were idle even in a failover. If it stops a majority of the nodes, its downtime is reported separately.
+    Without a `leader` request, an isolation or a crash also continues while requests through the other nodes fail."""
 
     @property
     def file_point(self) -> str:

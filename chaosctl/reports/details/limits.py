@@ -13,6 +13,7 @@ from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_
 from chaosctl.analysis.history.event_types.runner import (
     CallRefused,
     Exited,
+    FailoverAwaited,
     FaultLengthened,
     FileDamaged,
     NoFileDamaged,
@@ -112,6 +113,18 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         failover_s, length_s = last.failover_ns / NS_PER_S, last.length_ns / NS_PER_S
         why = f"A failover took {failover_s:.1f} s" if failover_s else "No step measures a failover"
         yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be detected."
+    waits = events_of(recording, FailoverAwaited)
+    if served := [_wait_text(wait) for wait in waits if wait.has_served]:
+        yield f"chaosctl extended {', '.join(served)} until requests through the other nodes succeeded."
+    if in_vain := [_wait_text(wait) for wait in waits if not wait.has_served]:
+        yield (
+            f"Requests through the other nodes still failed at the end of {', '.join(in_vain)}. If a failover takes "
+            'longer, raise recovery_timeout. If there is none, promise = "no-failover" saves this wait.'
+        )
+
+
+def _wait_text(wait: FailoverAwaited) -> str:
+    return f"{wait.fault} ({wait.length_ns / NS_PER_S:.1f} s)"
 
 
 def _damage_notes(recording: Recording) -> Iterator[str]:

@@ -60,8 +60,11 @@ class Majority:
         await parts.clock.wait_while(lacks_leader, timeout_ns=timeout_ns)
         self.has_missed_election = lacks_leader()
 
-    async def wait_for_answer(self) -> None:
-        """Wait while a single fault keeps a minority away, and the others have served nothing since it began."""
+    async def wait_for_answer(self, waited_ns: int = 0) -> None:
+        """Wait while a single fault keeps a minority away, and the others have served nothing since it began.
+
+        The caller has already waited for `waited_ns`, which counts towards `recovery_timeout`.
+        """
         parts = self._parts
         away = self._state().absent_minority()
         others = set(self.peers).intersection(parts.workload.nodes) - away
@@ -73,8 +76,9 @@ class Majority:
         def serves_nothing() -> bool:
             return all(self._served_ns.get(node, 0) < fault.time + FAULT_ONSET_NS for node in others)
 
-        parts.journal.activity.wait_for(f"a response without {abbreviate(sorted(away))}", parts.recovery_timeout_ns)
-        await parts.clock.wait_while(serves_nothing, timeout_ns=parts.recovery_timeout_ns)
+        timeout_ns = max(0, parts.recovery_timeout_ns - waited_ns)
+        parts.journal.activity.wait_for(f"a response without {abbreviate(sorted(away))}", timeout_ns)
+        await parts.clock.wait_while(serves_nothing, timeout_ns=timeout_ns)
         if serves_nothing():
             self.has_missed_answer = not others.isdisjoint(self._earlier_absent)
             if self._is_last_try or not self.has_missed_answer:

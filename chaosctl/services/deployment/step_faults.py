@@ -18,6 +18,7 @@ from chaosctl.faults.schedule import Schedule
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.deployment.majority import Majority
+from chaosctl.services.deployment.step_failover import FailoverWait
 from chaosctl.services.deployment.step_fitting import length_ns_of, must_be_noticed, with_length
 from chaosctl.services.deployment.step_load import SETTLE_NS, StepLoad
 from chaosctl.services.experiment.model import ServiceExperiment
@@ -35,7 +36,13 @@ class StepFaults:
     """Applies the faults of any step but a chain, for which there is `PointStep`."""
 
     def __init__(
-        self, parts: Parts[ServiceExperiment], schedule: Schedule, load: StepLoad, leaders: Leaders, majority: Majority
+        self,
+        parts: Parts[ServiceExperiment],
+        schedule: Schedule,
+        load: StepLoad,
+        leaders: Leaders,
+        majority: Majority,
+        failover: FailoverWait,
     ) -> None:
         self._clients = parts.clients
         self._members = parts.members
@@ -46,6 +53,7 @@ class StepFaults:
         self._load = load
         self._leaders = leaders
         self._majority = majority
+        self._failover = failover
 
     async def run(self, step: FaultStep, *, is_repetition: bool) -> None:
         """Return when the faults have ended. `experiment/step.py` says what each pair is for."""
@@ -77,10 +85,11 @@ class StepFaults:
         elif isinstance(fault, Crash) and fault.when is None:
             await self._load.write_just_before_crash()
 
+        awaits_failover = self._failover.watch(fault)
         if fault.awaits_leaders():
             await self._run_until_leaders_react(fault)
-        elif self._awaits_majority(fault):
-            await self._run_until_majority_serves(fault)
+        elif awaits_failover or self._awaits_majority(fault):
+            await self._run_until_others_serve(fault)
         else:
             await self._run_until_it_ends_itself(fault)
 
@@ -90,7 +99,7 @@ class StepFaults:
             self._journal.event(NotTried, fault=planned.name, why="chaosctl saw no fsync by its target meanwhile")
         self._schedule.end(planned)
 
-    async def _run_until_majority_serves(self, fault: FaultTable) -> None:
+    async def _run_until_others_serve(self, fault: FaultTable) -> None:
         # We end the fault ourselves. It still keeps its length, from which a pause times its `head_start`.
         planned = self._schedule.add(fault, has_timer=False)
         self._schedule.stop_waiting(planned)
@@ -180,6 +189,7 @@ class StepFaults:
         leader = self._members.cluster.leaders()[:1]
         delayed = self._apply_without_end(delay)
         await self._load.write_then_read(length_ns_of(delay))
+        self._failover.watch(crash)
         crashed = await self._apply_until_it_may_end(self._aim_at_old_leader(crash, leader))
         await self._load.read_from_survivors()
         self._schedule.end(crashed)
@@ -243,9 +253,10 @@ class StepFaults:
     async def _wait_until_it_may_end(self, fault: FaultTable, elapsed_ns: int = 0) -> None:
         """Wait until an active fault may end: its length has passed, and the other nodes have had time to react."""
         await self._clock.sleep(max(0, length_ns_of(fault) - elapsed_ns))
+        waited_ns = await self._failover.wait(fault)
         if self._awaits_majority(fault):
             await self._majority.wait_for_leader()
-            await self._majority.wait_for_answer()
+            await self._majority.wait_for_answer(waited_ns)
         if fault.awaits_leaders():
             await self._leaders.wait_while_two_lead()
 

@@ -106,7 +106,7 @@ def _of_application(experiment: ServiceExperiment) -> dict[str, str]:
 def _of_failovers(experiment: ServiceExperiment, *, elects: bool) -> dict[str, str]:
     system = experiment.system
     if not elects and system.is_single_service and len(system.node_names()) > 1 and not system.tested_server:
-        return {"failover": "the file has no `leader` endpoint that tells which node is the leader"}
+        return {"faults aimed at the leader": "the file has no `leader` endpoint that tells which node is the leader"}
     has_election = elects and len(system.leader_candidates()) > 1
     if not has_election:
         return {}

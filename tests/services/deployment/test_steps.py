@@ -132,7 +132,8 @@ def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
     ],
 )
 def test_a_write_that_is_acknowledged_before_its_copy_is_missed(bug, result):
-    verdict = run_steps(STORE, bug, ["crash-n1-unheard"], "system.nodes=2", "workload.rate=30").verdict
+    settings = ("system.nodes=2", "workload.rate=30", "expect.promise=no-failover")
+    verdict = run_steps(STORE, bug, ["crash-n1-unheard"], *settings).verdict
     assert verdict.checks["linearizable"].result == result or skip_at_end(verdict.disturbance)
 
 

@@ -319,6 +319,17 @@ class FaultLengthened(RunnerEvent):
     failover_ns: int
 
 
+class FailoverAwaited(RunnerEvent):
+    """A fault went on for `length_ns` in all, because requests through the other nodes still failed.
+
+    `has_served` tells whether they succeeded in the end. That proves no failover: a primary may have dropped a standby.
+    """
+
+    fault: str
+    length_ns: int
+    has_served: bool
+
+
 class NotTried(RunnerEvent):
     """A stepwise run skipped a fault, or found that a fault which chaosctl had chosen does not apply to this system."""
 
