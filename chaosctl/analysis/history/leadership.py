@@ -109,6 +109,11 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
     return terms
 
 
+def successor_terms(recording: Recording) -> list[LeaderTerm]:
+    """Return the terms with which the leadership moved to another node."""
+    return [new for old, new in pairwise(terms_of(recording)) if new.node != old.node]
+
+
 @cached_per_recording
 def leader_changes(recording: Recording) -> list[LeaderChange]:
     """Return every change of the set of leaders, in order. The first entry has no leader."""

@@ -16,6 +16,7 @@ from chaosctl.analysis.history.event_types.runner import (
     FailoverAwaited,
     FaultLengthened,
     FileDamaged,
+    LastRestart,
     NoFileDamaged,
     NotTried,
     OutsideTraffic,
@@ -27,12 +28,16 @@ from chaosctl.analysis.history.event_types.runner import (
 )
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.files.findings import VerdictDocument
+from chaosctl.analysis.history.leadership import successor_terms
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.history.recording import Recording
+from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
-from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.node_faults import Crash, Disk, Pause
+from chaosctl.faults.partition import Partition
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.support.text import as_clause, printable
@@ -53,6 +58,25 @@ def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = (
             names = ", ".join(name for name in reasons if reasons[name] == why)
             notes.append(f"{title}: {names} ({as_clause(why)}).")
     return list(map(printable, notes))
+
+
+def largest_gaps(recording: Recording) -> str:
+    """Return a line with the main kinds of fault that a service did not get, and whether no failover was observed.
+
+    It is empty if there is no such gap. Only a change of the leader shows a failover, because requests also succeed
+    again when a primary gives up on its standby.
+    """
+    info = recording.info
+    if info.subject_kind != "service" or has_ended_trial(recording):  # A file of trials cannot have such faults.
+        return ""
+    gaps = []
+    if missing := _missing_kinds(recording):
+        *others, last = missing
+        gaps.append(f"no {', '.join(others)} or {last}" if others else f"no {last}")
+    has_several_nodes = len(set(info.nodes) - set(info.service.server_nodes)) > 1
+    if has_several_nodes and not _has_failed_over(recording):
+        gaps.append("no failover was observed")
+    return f"Gaps: {'; '.join(gaps)}." if gaps else ""
 
 
 def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
@@ -101,6 +125,29 @@ def blind_spots(recording: Recording) -> Iterator[str]:
         yield f"Not tried: large values (all were a few bytes). {advice}"
     yield from (f"Not seen: {traffic.why}" for traffic in events_of(recording, UnlabelledTraffic))
     yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
+
+
+def _missing_kinds(recording: Recording) -> list[str]:
+    """Return those of the faults that every deployment meets sooner or later, which this run has not injected."""
+    faults = [row.fault for row in recording.faults if row.phase == "applied"]
+    stops = {fault.stop_kind for fault in faults if isinstance(fault, Crash)}
+    stops |= {restart.stop for restart in events_of(recording, LastRestart)}
+    is_covered = {
+        "crash": "crash" in stops or "power cut" in stops,
+        "partition": any(isinstance(fault, Partition) for fault in faults),
+        "clean stop": "clean stop" in stops,
+        "power cut": "power cut" in stops,
+        "pause": any(isinstance(fault, Pause) for fault in faults),
+        "delay": any(isinstance(fault, Delay) for fault in faults),
+    }
+    if len(recording.info.nodes) == 1:  # It has no links to other nodes.
+        del is_covered["partition"], is_covered["delay"]
+    return [kind for kind in is_covered if not is_covered[kind]]
+
+
+def _has_failed_over(recording: Recording) -> bool:
+    since_ns = Phases.of(recording).faults_start_ns
+    return since_ns is not None and any(term.start_ns >= since_ns for term in successor_terms(recording))
 
 
 def _adaptations(recording: Recording) -> Iterator[str]:

@@ -4,13 +4,12 @@ The recording must pass the changed checks, and must show only the anomaly that 
 """
 
 from dataclasses import replace as replace_recording
-from itertools import pairwise
 
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.leadership import overlaps_of, terms_of
+from chaosctl.analysis.history.leadership import overlaps_of, successor_terms
 from chaosctl.analysis.history.phases import FAULTS, MINORITY, Phases
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
@@ -65,8 +64,7 @@ def _describes_all_anomaly(promise: str, recording: Recording) -> bool:
         return _were_missed_writes_only_late(visibility)
     if promise == "no-failover":  # A single failover during a fault shows that the design does fail over.
         phase_at = Phases.of(recording).phase_at
-        successors = (new for old, new in pairwise(terms_of(recording)) if new.node != old.node)
-        return all(phase_at(term.start_ns) != FAULTS for term in successors)
+        return all(phase_at(term.start_ns) != FAULTS for term in successor_terms(recording))
     if promise == "stale-leader":
         return _were_stale_leaders_isolated(recording)
     return True
