@@ -51,10 +51,13 @@ def glyphs_for(encoding: str) -> Glyphs:
     return UNICODE if can_encode("".join(vars(UNICODE).values()), encoding) else ASCII
 
 
-def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE) -> str:
-    """Return the chart, at most `width` characters wide. Without faults, it is only a caption."""
+def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE, longest_s: float = 0) -> str:
+    """Return the chart, at most `width` characters wide. Without faults, it is only a caption.
+
+    `longest_s` is how long the workload may run, if waits for the system can make it outlast its `duration`.
+    """
     width = max(width, MIN_WIDTH_CHARS)
-    lines = [_truncate(line, width) for line in wrap_words(_caption(experiment), width)]
+    lines = [_truncate(line, width) for line in wrap_words(_caption(experiment, longest_s), width)]
     if not experiment.faults:
         return "\n".join([*lines, "No faults."])
 
@@ -89,7 +92,7 @@ class _Scale:
         return range(self.column(start_s), min(self.width, stop))
 
 
-def _caption(experiment: Experiment) -> str:
+def _caption(experiment: Experiment, longest_s: float) -> str:
     system = experiment.system
     subject = f"{system.subject} ({system.broken_variant})" if system.broken_variant else system.subject
 
@@ -103,6 +106,8 @@ def _caption(experiment: Experiment) -> str:
 
     nodes = len(system.node_names())
     duration = duration_text(experiment.duration)
+    if longest_s > experiment.duration:
+        duration += f" to about {ceil(longest_s / 60)}m, depending on how fast the system fails over and recovers"
     return f"{experiment.name}: {subject} on {nodes} nodes, {load}, workload for {duration}"
 
 

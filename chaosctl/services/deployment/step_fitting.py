@@ -20,7 +20,7 @@ from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.experiment.default_plan import FAILOVER_S
 from chaosctl.services.experiment.model import ServiceExperiment
-from chaosctl.services.experiment.step import FaultStep
+from chaosctl.services.experiment.step import FaultStep, steps_of
 from chaosctl.services.linux.call_filter import can_filter
 from chaosctl.support.units import NS_PER_S, to_ns
 
@@ -129,6 +129,17 @@ class StepFitter:
             len(experiment.system.leader_candidates()) > 1 and "no-failover" not in experiment.expect.promises
         )
         return self._leaders.are_tested and may_fail_over and not any(each.is_failover() for each in experiment.faults)
+
+
+def longest_duration_s(experiment: ServiceExperiment, recovery_timeout_s: float) -> float:
+    """Return how long a stepwise run takes if each failover and each recovery needs all of `recovery_timeout`.
+
+    It is no strict bound, because a run may repeat a step or add a crash.
+    """
+    wait_count = len(steps_of(experiment.faults))
+    if len(experiment.system.node_names()) > 1:
+        wait_count += sum(must_be_noticed(fault) or fault.awaits_leaders() for fault in experiment.faults)
+    return experiment.duration + wait_count * recovery_timeout_s
 
 
 def must_be_noticed(fault: FaultTable) -> bool:

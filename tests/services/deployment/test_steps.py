@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 import tomli
+import typer
 
 from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.cli.running import run_one
+from chaosctl.cli.validate import validate
 from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
@@ -210,6 +212,13 @@ replicas = 3
     tried = {row.name for row in recording.faults}
     assert "cut-leader-link-1" in tried
     assert "flaky-to-idle" in not_tried(recording).keys() - tried
+
+
+def test_validate_gives_the_duration_of_the_plan_as_a_range(capsys):
+    plan(STORE, "none")
+    with pytest.raises(typer.Exit):
+        validate(["planted.toml"], overrides=[*ONLY_CRASHES, "recovery_timeout=10m"])
+    assert "workload for 3.8s to about 31m" in " ".join(capsys.readouterr().out.split())  # Three recoveries.
 
 
 @pytest.mark.parametrize("keys", [STORE, ELECTION, STORE + ELECTION])
