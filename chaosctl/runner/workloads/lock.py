@@ -27,8 +27,8 @@ from chaosctl.runner.workloads.workload import (
     WorkloadOptions,
 )
 
-MAX_UNANSWERED_OWNERS = 300
-"""Maximum number of unanswered acquires that `read_back` releases again."""
+MAX_UNANSWERED_OWNERS = 1_200
+"""Bounds the unanswered acquires that `read_back` releases again. A default fault may last 40 s, at 30 per second."""
 
 
 class LockOptions(WorkloadOptions, frozen=True):
