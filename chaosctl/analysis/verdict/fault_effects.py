@@ -17,7 +17,7 @@ from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.gap import CoverageGap
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.node_faults import Crash, Disk
+from chaosctl.faults.node_faults import POWER_CUT, Crash, Disk
 from chaosctl.faults.row import FaultRow, MissedStart
 
 MISSED_CALLS = {
@@ -94,6 +94,8 @@ def _describe_missed_effect(recording: Recording, history: _FaultHistory, *, nee
     name, fault = history.name, history.fault
     if why := _why_no_damage(recording, history):
         return f'Fault "{name}" damaged no file{why}.'
+    if why := _why_nothing_to_lose(recording, history):
+        return f'Fault "{name}" could lose no data: {why}. Let the program keep its files there, or remove `disk`.'
     if history.had_effect:
         return None
     if isinstance(fault, Disk) and needs_disk_calls:
@@ -113,6 +115,14 @@ def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
         return f"it affected no node and no message. {advice}"
     sent_count = sum(start_ns <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
     return f"it affected no node and no message, while clients sent {count_text(sent_count, 'operation')}"
+
+
+def _why_nothing_to_lose(recording: Recording, history: _FaultHistory) -> str:
+    """Return why a power cut that the user wrote was no more than a crash, or "" in any other case."""
+    fault = history.fault
+    if not isinstance(fault, Crash) or fault.disk != POWER_CUT or fault.adaptive:
+        return ""
+    return next((event.why for event in events_of(recording, NotTried) if event.fault == history.name), "")
 
 
 def _why_no_damage(recording: Recording, history: _FaultHistory) -> str:
