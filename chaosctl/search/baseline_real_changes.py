@@ -21,13 +21,16 @@ from msgspec.structs import replace
 
 from chaosctl.analysis import metrics
 from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, Sensitivity
-from chaosctl.search.baseline_real import RUN_COUNT, BaselineRun, ClientLoss, LossKey
+from chaosctl.search.baseline_real import DIGITS, RUN_COUNT, BaselineRun, ClientLoss, LossKey
 from chaosctl.search.statistics import failure_rate_interval, rank_sum_p_value
 
 DEFAULT_TOLERANCE = 0.15
 """How much a median may grow, as a fraction of the saved one. It is half of the 30 % that a job should detect."""
 
-MIN_GROWTH = {"downtime": 0.1, "availability": 0.0025, "dropped-requests": 0.5}
+LATENCY_TOLERANCE = 1.0
+"""A latency must at least double, because it depends on the machine more than the other losses do."""
+
+MIN_GROWTH = {"downtime": 0.1, "availability": 0.0025, "dropped-requests": 0.5, "latency-p50": 0.02}
 """By metric, in its unit. Smaller changes are tolerated even if the saved loss is 0."""
 
 DETECTED_FAILURE_RATIO = 0.02
@@ -133,10 +136,12 @@ def sensitivity_of(saved: Sequence[BaselineRun], now: Sequence[BaselineRun], tol
     references = _references(saved, tolerance)
     downtimes_s = [each.visible_growth for each in references if each.is_downtime]
     ratios = [each.visible_growth for each in references if each.is_ratio]
+    latencies_s = [each.visible_growth for each in references if each.is_latency]
     is_faster_now = bool(now) and _slowness(now, saved) > MAX_SLOWNESS
     return Sensitivity(
         downtime_s=max(downtimes_s, default=None),  # It holds for whichever fault gets worse.
         failure_ratio=min(ratios, default=None),  # Scattered errors show in every part of a run.
+        latency_s=max(latencies_s, default=None),
         is_saved_on_slow_machine=_is_busy(saved) or is_faster_now,
     )
 
@@ -165,12 +170,20 @@ class _Reference:
         return self.key.metric == "availability"
 
     @property
+    def is_latency(self) -> bool:
+        return self.key.metric == "latency-p50"
+
+    @property
     def values(self) -> list[float]:
         return sorted(loss.value for loss in self.losses)
 
     @property
     def tolerated_growth(self) -> float:
-        return max(median(self.values) * self.tolerance, MIN_GROWTH[self.key.metric])
+        usual = median(self.values)
+        growth = max(usual * self.tolerance, MIN_GROWTH[self.key.metric])
+        if self.is_latency:  # Exactly twice the latency counts, so stay half a stored digit below it.
+            return max(growth, usual * LATENCY_TOLERANCE) - 0.1**DIGITS / 2
+        return growth
 
     @property
     def noise(self) -> float:
@@ -211,6 +224,7 @@ class _Reference:
             what=self.key.metric,
             phase=self.key.phase,
             fault=self.key.fault,
+            operation=self.key.operation,
             is_worse=False,
             seed=now[0].seed,
             before=self._as_metric(median(self.values)),
@@ -251,7 +265,7 @@ def _machine_excuse(reference: _Reference, saved: Sequence[BaselineRun], now: Se
         return f"This machine was {_slowness(saved, now):.2f} times as slow as the baseline's"
     if _fsync_s(now) > max(FAST_FSYNC_S, MAX_FSYNC_SLOWNESS * _fsync_s(saved)):
         return f"An fsync took {1000 * _fsync_s(now):.1f} ms instead of {1000 * _fsync_s(saved):.1f} ms"
-    if _stalls_explain(reference, saved, now):
+    if _stalls_explain(reference, saved, now) or _slower_requests_explain(reference, saved, now):
         return "This machine was busy or slow"
     if _shorter_runs_explain(reference, saved, now):
         return "The runs were shorter on this faster machine"
@@ -272,6 +286,17 @@ def _stalls_explain(reference: _Reference, saved: Sequence[BaselineRun], now: Se
     is_less_reliable = _is_busy(now) or is_newly_disturbed or _slowness(saved, now) > PROBE_ERROR
     loss_if_idle = median(loss.if_idle for loss in _losses(now, reference.key))
     return is_less_reliable and loss_if_idle <= reference.limit
+
+
+def _slower_requests_explain(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> bool:
+    """A latency may consist wholly of waits for the CPU or the disk, each too short to be recorded as a stall."""
+    if not reference.is_latency:
+        return False
+    slowness = _slowness(saved, now)
+    if _fsync_s(now) > FAST_FSYNC_S and _fsync_s(saved):
+        slowness = max(slowness, _fsync_s(now) / _fsync_s(saved))
+    latency_s = median(loss.value for loss in _losses(now, reference.key))
+    return _is_busy(now) or latency_s <= reference.limit * slowness
 
 
 def _shorter_runs_explain(reference: _Reference, saved: Sequence[BaselineRun], now: Sequence[BaselineRun]) -> bool:

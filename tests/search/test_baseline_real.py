@@ -12,6 +12,7 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
+from chaosctl.analysis.history.files.findings import CheckResult, Verdict, VerdictDocument
 from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.app import app
 from chaosctl.runner.run import run_in_simulation
@@ -35,6 +36,7 @@ class Service:
     restart_s: float = 0
     error_rate: float = 0
     dropped: int = 0
+    latency_s: float = 0.03
     fault_count: int = 0
     slowness: float = 1
     cpu_share: float = 1
@@ -58,6 +60,7 @@ class Service:
             ClientLoss(key=LossKey("availability", WITHOUT_FAULTS), value=ratio, if_idle=ratio, requests=requests)
         )
         losses.append(ClientLoss(key=LossKey("dropped-requests"), value=self.dropped, if_idle=self.dropped))
+        losses.append(ClientLoss(key=LossKey("latency-p50"), value=self.latency_s, if_idle=self.latency_s))
         cpu = CpuSpeed(random.gauss(100, self.cpu_jitter) / self.slowness, self.cores, self.cpu_share)
         return BaselineRun(seed=0, cpu=cpu, fsync_s=self.fsync_s, is_disturbed=self.is_disturbed, losses=losses)
 
@@ -89,6 +92,7 @@ def test_unchanged_code_passes_19_of_20_jobs(service):
         (Service(timer_s=0, restart_s=1, cpu_jitter=12), {"restart_s": 1.3}),
         (Service(), {"error_rate": 0.02}),
         (Service(), {"dropped": 1}),
+        (Service(), {"latency_s": 0.09, "slowness": 1.15}),
         (Service(cpu_share=0.5), {"timer_s": 1.05}),
     ],
 )
@@ -103,6 +107,9 @@ def test_a_regression_fails_19_of_20_jobs(before, change):
         pytest.param(Service(), {"slowness": 2, "error_rate": 0.05}, id="so slow that timeouts expire"),
         pytest.param(Service(work_s=1), {"cores": 2, "work_s": 2}, id="fewer cores"),
         pytest.param(Service(work_s=1), {"fsync_s": 0.01, "work_s": 2}, id="slower disk"),
+        pytest.param(Service(), {"latency_s": 0.09, "slowness": 2}, id="latency on a slower CPU"),
+        pytest.param(Service(), {"latency_s": 0.09, "cpu_share": 0.7}, id="latency on a busy machine"),
+        pytest.param(Service(fsync_s=0.01), {"latency_s": 0.075, "fsync_s": 0.025}, id="latency on a slower disk"),
         pytest.param(Service(restart_s=1, cpu_share=0.5), {"restart_s": 3}, id="busier during restarts"),
         pytest.param(Service(restart_s=1), {"restart_s": 3, "is_disturbed": True}, id="busy only between probes"),
     ],
@@ -117,6 +124,15 @@ def test_a_baseline_is_rejected_if_the_noise_of_the_machine_may_hide_a_regressio
     assert "overloaded" in why_unusable(Service(**machine, **noise).runs(Random(1)), tolerance=None)
     assert not why_unusable(Service(**machine).runs(Random(1)), tolerance=None)
     assert not why_unusable(Service(**noise).runs(Random(1)), tolerance=None)
+
+
+@pytest.mark.parametrize(
+    ("before_s", "now_s", "verdict"),
+    [(0.03, 0.059, "pass"), (0.03, 0.06, "fail"), (0.002, 0.021, "pass"), (0.002, 0.022, "fail")],
+)
+def test_latency_regresses_if_it_has_doubled_and_grown_by_20_ms(before_s, now_s, verdict):
+    saved, now = (Service(latency_s=each).runs(Random(1)) for each in (before_s, now_s))
+    assert job(saved, now).verdict == verdict
 
 
 def test_a_slow_machine_does_not_keep_good_numbers_from_passing():
@@ -169,6 +185,8 @@ faults = [{ kind = "crash", target = "n1", at = "200ms", restart_after = "300ms"
 SAME = "description=same"
 SLOWER = "faults[0].restart_after=600ms"
 FAILING = 'expect.thresholds=[{metric="throughput", min=1000}]'
+UNKNOWN = 'expect.thresholds=[{metric="downtime", max=0.3}]'
+"""The true downtime, which the requests show only between two bounds."""
 
 
 @pytest.fixture
@@ -200,7 +218,8 @@ def chaosctl(monkeypatch):
 def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
     chaosctl("--save-baseline", [SAME] * RUN_COUNT, exit_code=0)
     losses = json.loads(Path("one.baseline.json").read_text())["runs"][0]["losses"]
-    assert [loss["value"] for loss in losses] == pytest.approx([0.3, 0.3, 0, 0], abs=0.08)
+    assert [loss["key"]["operation"] for loss in losses[-2:]] == ["read", "write"]
+    assert [loss["value"] for loss in losses[:4]] == pytest.approx([0.3, 0.3, 0, 0], abs=0.08)
 
     assert "can detect about" in chaosctl("--baseline", [SAME], exit_code=0)
     assert "Downtime rose" in chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=1)
@@ -215,6 +234,26 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
 def test_a_failure_is_not_saved(chaosctl, versions):
     chaosctl("--save-baseline", versions, exit_code=1)
     assert not Path("one.baseline.json").exists()
+
+
+@pytest.mark.thorough
+def test_a_job_replaces_up_to_three_runs_that_the_machine_left_unknown(chaosctl, monkeypatch):
+    with monkeypatch.context() as busy:
+        busy.setattr("chaosctl.analysis.verdict.explanation.describe_disturbance", lambda _: "The machine was busy.")
+        chaosctl("--save-baseline", [UNKNOWN] + [SAME] * RUN_COUNT, exit_code=0)
+        assert "3 of at most 3" in chaosctl("--baseline", [UNKNOWN] * 3 + [SAME], exit_code=0)
+        assert "PASS" in CliRunner().invoke(app, "report").stdout
+        chaosctl("--baseline", [SLOWER] + [UNKNOWN] * 3 + [SLOWER] * (RUN_COUNT - 1), exit_code=1)
+        chaosctl("--baseline", [UNKNOWN, FAILING], exit_code=1)
+        assert chaosctl("--baseline", [UNKNOWN] * (3 + RUN_COUNT), exit_code=4).count("replacing") == 3
+    assert "replacing" not in chaosctl("--baseline", [UNKNOWN, FAILING], exit_code=1)
+
+
+@pytest.mark.parametrize(("cited", "is_replaced"), [("busy", True), ("", False)])
+def test_a_suspected_bug_is_replaced_only_if_the_machine_explains_it(cited, is_replaced):
+    check = CheckResult(result=Verdict.UNKNOWN, why="Late.", is_suspected=True, disturbance=cited)
+    verdict = VerdictDocument(verdict=Verdict.UNKNOWN, as_expected=False, checks={"x": check}, disturbance="busy")
+    assert verdict.is_unknown_by_machine == is_replaced
 
 
 @pytest.mark.thorough
