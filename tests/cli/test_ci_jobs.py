@@ -120,7 +120,7 @@ def test_the_page_has_a_valid_job_and_every_input():
 def test_gitlab_job_finds_its_junit_file():
     write_experiments(Path("chaos"))
     job = yaml_blocks(PAGE)[1]["chaos"]
-    _install, run = (shlex.split(line)[1:] for line in job["script"])
+    *_install, run = (shlex.split(line)[1:] for line in job["script"])
     assert CliRunner().invoke(app, [*run, "--simulate"]).exit_code == 1
     assert red_suites(job["artifacts"]["reports"]["junit"]) == [True, False]
 

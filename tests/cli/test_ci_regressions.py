@@ -1,0 +1,108 @@
+"""The file that docs/ci.md recommends fails each of seven regressions of a real service, and no harmless commit."""
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+
+pytestmark = [pytest.mark.conformance, pytest.mark.processes, pytest.mark.linux, pytest.mark.timeout(1200)]
+
+PAGE = Path(__file__).parents[2] / "docs/ci.md"
+
+SERVICE = f"""
+[system]
+nodes = 3
+
+[system.service]
+start = ['{sys.executable}', "store.py", "{{number}}", "{{data}}", "{{listen:80}}", "{{listen:70}}", "{{peers:70}}"]
+ready = "http://{{listen:80}}/health"
+leader = {{ get = "/leader" }}
+operations.read = {{ get = "/kv/{{key}}", missing = 404, refused = [503] }}
+operations.write = {{ put = "/kv/{{key}}", body = "{{value}}", refused = [503] }}
+"""
+
+# Each commit replaces one text of the store with another. The third entry is what the job must say.
+COMMITS = {
+    "harmless": ("WORK_S = 0.02", "WORK_S = 0.025", "1 as expected"),
+    "slower-failover": ("ELECTION_TIMEOUT_S = 0.7", "ELECTION_TIMEOUT_S = 1.05", "Downtime.* rose"),
+    "errors": (
+        "self.request_count += 1",
+        "self.request_count += 1\n        if self.request_count % 50 == 0: return 500, ''",
+        "✗.*availability|Availability.* fell",
+    ),
+    "stale-reads": ('return 503, ""', 'return self.read(path) if method == "GET" else (503, "")', "reads stale"),
+    "early-acknowledgement": (
+        "with suppress(TimeoutError):",
+        "if changes: self.save(); return True\n        with suppress(TimeoutError):",
+        "acknowledged writes? lost",
+    ),
+    "no-fsync": ("os.fsync(self.log.fileno())", "", "acknowledged writes? lost"),
+    "no-draining": ("while self.in_flight:", "while False:", "✗.*dropped"),
+    # The replication adds about 15 ms to both.
+    "tripled-latency": ("WORK_S = 0.02", "WORK_S = 0.09", "Latency.* rose"),
+}
+
+
+def create_project(folder):
+    [recommended] = re.findall(r"```text\n(stepwise = true\n.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    (folder / "chaos").mkdir()
+    (folder / "chaos/store.toml").write_text(recommended + SERVICE)
+    shutil.copy(Path(__file__).with_name("replicated_store.py"), folder / "chaos/store.py")
+
+
+def run_job(project, option):
+    """Return the exit code and the output. Skips the test if this machine is too busy, or cannot cut the power."""
+    command = [sys.executable, "-m", "chaosctl", "run", option, "chaos"]
+    job = subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)
+    output = job.stdout + job.stderr
+    if job.returncode == 4 and re.search(r"machine\s+was|idle\s+machine|cannot be injected", output):
+        pytest.skip(output)
+    return job.returncode, output
+
+
+@pytest.fixture(scope="module")
+def main_branch(tmp_path_factory):
+    project = tmp_path_factory.mktemp("main")
+    create_project(project)
+    exit_code, output = run_job(project, "--save-baseline")
+    assert exit_code == 0, output
+    return project
+
+
+@pytest.mark.xdist_group("recommended-job")  # One worker saves the baseline for all commits.
+@pytest.mark.parametrize("commit", COMMITS)
+def test_the_recommended_job_fails_exactly_the_regressions(commit, main_branch, tmp_path):
+    old, new, finding = COMMITS[commit]
+    store = shutil.copytree(main_branch / "chaos", tmp_path / "chaos") / "store.py"
+    assert store.read_text().count(old) == 1
+    store.write_text(store.read_text().replace(old, new))
+
+    exit_code, output = run_job(tmp_path, "--baseline")
+
+    assert exit_code == (0 if commit == "harmless" else 1), output
+    assert re.search(finding, output), output
+
+
+def test_without_root_and_fuse_the_job_stops_with_what_to_install_or_remove(tmp_path, monkeypatch):
+    create_project(tmp_path)
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setattr("chaosctl.services.linux.power_cut.find_program", lambda _name: "")
+    job = CliRunner().invoke(app, "run chaos")
+    assert job.exit_code == 4
+    assert "apt-get install fuse3" in job.output
+    assert 'remove disk = "lose-unsynced"' in job.output
+
+
+def test_a_power_cut_that_misses_the_data_is_no_pass(tmp_path):
+    create_project(tmp_path)
+    store = tmp_path / "chaos/store.py"
+    store.write_text(store.read_text().replace('Path(data, "log")', f"Path({str(tmp_path)!r}, number)"))
+    exit_code, output = run_job(tmp_path, "--all")
+    assert exit_code == 4, output
+    assert "could lose no data" in output
