@@ -16,8 +16,9 @@ from chaosctl.analysis.history.event_types.runner import FileDamaged, NoFileDama
 from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.gap import CoverageGap
+from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
-from chaosctl.faults.node_faults import POWER_CUT, Crash, Disk
+from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.row import FaultRow, MissedStart
 
 MISSED_CALLS = {
