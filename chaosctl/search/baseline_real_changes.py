@@ -31,7 +31,7 @@ LATENCY_TOLERANCE = 1.0
 """A latency must at least double, because it depends on the machine more than the other losses do."""
 
 MIN_GROWTH = {"downtime": 0.1, "availability": 0.0025, "dropped-requests": 0.5, "latency-p50": 0.02}
-"""By metric, in its unit. Smaller changes are tolerated even if the saved loss is 0."""
+"""By metric, with times in seconds. Smaller changes are tolerated even if the saved loss is 0."""
 
 DETECTED_FAILURE_RATIO = 0.02
 """The ratio of failed requests that a job should detect."""
@@ -238,6 +238,8 @@ class _Reference:
         return max(usual + part_of_tolerance * self.tolerated_growth, upper_bound, self.values[-2])
 
     def _as_metric(self, loss: float) -> float:
+        if self.is_latency:
+            return 1000 * loss  # The metric is in milliseconds.
         return 1 - loss if self.is_ratio else loss
 
 

@@ -132,7 +132,10 @@ def test_a_baseline_is_rejected_if_the_noise_of_the_machine_may_hide_a_regressio
 )
 def test_latency_regresses_if_it_has_doubled_and_grown_by_20_ms(before_s, now_s, verdict):
     saved, now = (Service(latency_s=each).runs(Random(1)) for each in (before_s, now_s))
-    assert job(saved, now).verdict == verdict
+    comparison = job(saved, now)
+    assert comparison.verdict == verdict
+    for change in comparison.changes:
+        assert (change.now, change.unit) == (pytest.approx(1000 * now_s), "ms")
 
 
 def test_a_slow_machine_does_not_keep_good_numbers_from_passing():
