@@ -23,6 +23,8 @@ INLINE_COMMAND = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`(?: \(ex
 
 INSTALLS = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
+    "sudo apt-get update && sudo apt-get install -y fuse3": "changes the machine",
+    "apt-get update && apt-get install -y fuse3 e2fsprogs": "changes the machine",
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
     "chaosctl run --simulate split-brain-played.toml": "needs a player; tests/play/test_page.py is one",
@@ -32,7 +34,7 @@ NOT_RUN = {
     ),
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install '.[cluster]'": INSTALLS,
-    "pip install git+https://github.com/OWNER/chaosctl": INSTALLS,
+    'pip install "chaosctl[fuse] @ git+https://github.com/OWNER/chaosctl"': INSTALLS,
     "pip install mfusepy": INSTALLS,
     "pytest --chaos chaos/": "takes long; test_pytest_plugin.py runs the plugin on small files",
 }
