@@ -14,10 +14,10 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, Generic
 
-from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.search.pool.local import JobFailure, JobT, ResultT
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, pip_install_command
+from chaosctl.support.source import source_digest
 from chaosctl.support.user_code import files_read, using_files
 
 MAX_JOBS_PER_THREAD = 4

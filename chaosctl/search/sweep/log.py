@@ -9,11 +9,11 @@ import msgspec
 from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.runner.recording.run_folder import source_digest
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.swarm import fixed_keys_of
 from chaosctl.search.sweep import SweepOptions
 from chaosctl.support.error_messages import cannot_write
+from chaosctl.support.source import source_digest
 from chaosctl.support.text import safe_name
 
 
