@@ -1,10 +1,12 @@
 """`chaosctl report --html` writes one page for the results folder."""
 
 import json
+import os
 import re
 import shutil
 from html import unescape
 from pathlib import Path
+from unittest.mock import Mock
 from urllib.parse import unquote
 
 import pytest
@@ -12,6 +14,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.library import experiments_folder
+from chaosctl.reports.html.index import write_index
 from tests.conftest import SHORT_PAXOS
 from tests.logs import renew_digests
 
@@ -82,6 +85,28 @@ def test_the_report_of_one_experiment_writes_no_page_of_another():
 
     assert list(RESULTS.glob("*/latest/report.html")) == [RESULTS / "a/latest/report.html"]
     assert ["href=" in entry for entry in index()] == [True, False]
+
+
+def test_the_index_reads_the_logs_of_another_experiment_only_when_they_have_changed(monkeypatch):
+    chaosctl("run", "--simulate", experiment("a"), experiment("b"))
+    chaosctl("report", "--html", "a")
+    before = index()
+
+    spy = Mock(wraps=open)
+    monkeypatch.setattr("io.open", spy)
+    monkeypatch.setattr("builtins.open", spy)
+    write_index(RESULTS, only=["a"])
+    assert spy.called
+    assert ".jsonl" not in str(spy.call_args_list)
+    assert index() == before
+
+    log = RESULTS / "b/latest/history.jsonl"
+    status = log.stat()
+    log.with_name("new").write_bytes(bytes(status.st_size))
+    log.with_name("new").replace(log)
+    os.utime(log, ns=(status.st_atime_ns, status.st_mtime_ns))
+    write_index(RESULTS, only=["a"])
+    assert "NO VERDICT b" in words(index()[0])
 
 
 def test_lower_bounds_and_missing_values_do_not_look_exact():
