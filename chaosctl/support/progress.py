@@ -12,6 +12,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
 
+from chaosctl.support.text import escape_controls
+
 Display = Callable[[str], None]
 """Receives the text of the current step, or "" when there is none."""
 
@@ -63,4 +65,4 @@ def warnings_to(say: Callable[[str], None]) -> Iterator[None]:
 @cache
 def warn(text: str) -> None:
     """Tell the user once, however often a command loads its experiment."""
-    _warn.get()(text)
+    _warn.get()(escape_controls(text))

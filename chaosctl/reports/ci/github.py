@@ -20,7 +20,7 @@ from chaosctl.reports.summary.incidents import check_groups
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic
-from chaosctl.support.text import printable
+from chaosctl.support.text import escape_controls, printable
 
 
 def run_annotations(run: StoredRun, file: str, experiment_toml: str) -> Iterator[str]:
@@ -90,7 +90,7 @@ def _unmet_expectations(run: StoredRun, verdict: VerdictDocument, file: str, exp
 
 
 def _escape_data(text: str) -> str:
-    return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
+    return escape_controls(text, keep="\r\n\t").replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
 def _escape_property(text: str) -> str:
