@@ -1,0 +1,40 @@
+"""A JSONPath (RFC 9535) selects what a path with dots cannot name."""
+
+import json
+
+import pytest
+
+from chaosctl.services.adapter.http.json_paths import ABSENT, ids_or_count_at, suggest_path, value_at
+
+DOCUMENT = {"a.b": 5, "a|b": 5, "items": [{"id": 1, "n": 4}, "[{", {"id": 2, "n": "5", "text": "NQ==", "all": [7, 8]}]}
+
+
+@pytest.mark.parametrize("path", ["$['a.b']", "$['a|b']", "$.items[?@.id == 2 || @.id == 3].n", "$..text|base64"])
+def test_a_jsonpath_selects_a_value(path):
+    assert value_at(DOCUMENT, path) == 5
+    for other in ({}, None, json.dumps(DOCUMENT), json.loads("[" * 200 + "]" * 200)):
+        assert value_at(other, path) is ABSENT
+
+
+@pytest.mark.parametrize(
+    ("path", "ids"),
+    [
+        ("$.items[*].id", [1, 2]),
+        ("$..id", [1, 2]),
+        ("$.items[?@.id == 2].all", [7, 8]),
+        ("$.items[?@.id == 3].id", []),
+        ("$['a.b']", [5]),
+        ("$.itmes[*].id", None),
+        ("$.count", None),
+        ("$.items[*]", None),
+    ],
+)
+def test_a_query_takes_all_matches_and_no_missing_list_for_an_empty_one(path, ids):
+    assert ids_or_count_at(DOCUMENT, path) == ids
+
+
+@pytest.mark.parametrize("key", ["app.value", "$[", "$", "", "a|b", "订.单", "'.", "'.\"", ".\\", '.\\"', ".\\'\""])
+def test_the_suggested_path_finds_the_value_at_any_key(key):
+    document = {key: [5]}
+    hint = suggest_path(document, "value", lambda value: value == 5)
+    assert value_at(document, json.loads(hint.removeprefix(" Did you mean answer = ").removesuffix("?"))) == 5
