@@ -4,11 +4,14 @@
 that is malformed, cut short or too large raises ValueError, so that it never counts as the service's answer.
 """
 
+import gzip
 import re
 import zlib
 from collections.abc import Mapping
 from functools import lru_cache
 from http import HTTPStatus
+from io import BytesIO
+from urllib.parse import quote
 
 import httptools
 import msgspec
@@ -18,8 +21,8 @@ from chaosctl.services.servers.system import WrongProtocol
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 """Bounds a response as it is sent, and its body after decompression."""
 
-GZIP_OR_ZLIB = zlib.MAX_WBITS + 32
-"""Makes zlib detect the format from its header."""
+GZIP_MAGIC = b"\x1f\x8b"
+"""The first bytes of gzip. They decide the format, because servers confuse the names "gzip" and "deflate"."""
 
 ZLIB_ENCODINGS = ("gzip", "x-gzip", "deflate")
 
@@ -34,6 +37,11 @@ METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
 _HTTP2_FIRST_FRAME = re.compile(rb"\x00..[\x04\x07]\x00{5}", re.DOTALL)
 """The header of a SETTINGS or GOAWAY frame: its length and type, no flags, and stream 0 (RFC 9113, 3.4 and 4.1)."""
 
+_END_OF_HEAD = re.compile(rb"\n\r?\n")
+_FOLD = re.compile(rb"\n[ \t]+")
+_CONTENT_LENGTH = re.compile(rb"\ncontent-length:(.*)", re.IGNORECASE)
+
+_NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
 _VALID_TARGET = re.compile(r"[!-~]+")  # Visible ASCII.
 _VALID_HEADER_LINE = re.compile(r"[!-9;-~]+: [\t -~\x80-\xff]*")  # A name has no colon, and a value no line break.
 
@@ -83,7 +91,8 @@ class Response(msgspec.Struct, frozen=True):
 
     @property
     def location(self) -> str | None:
-        return self.headers.get(b"location")
+        location = self.headers.get(b"location")
+        return None if location is None else _as_ascii(location, "latin-1")  # The bytes that the server has sent.
 
     @property
     def is_outage(self) -> bool:
@@ -101,6 +110,7 @@ def encode_request(method: str, target: str, headers: Mapping[str, str], body: b
 
     Raises ValueError for a character that HTTP does not allow, such as a line break.
     """
+    target = _as_ascii(target, "utf-8")
     if not _VALID_TARGET.fullmatch(target):
         raise ValueError("the path has a character that must be percent-encoded")
     lines = {name.lower(): _header_line(name, value) for name, value in headers.items()}
@@ -123,6 +133,7 @@ class ResponseReader:
         # Browsers and curl accept these mistakes of hand-written servers too.
         self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True, lenient_chunked_length=True)
         self._received_bytes = 0
+        self._head = bytearray()  # The start of a status line and headers, which the parser has not seen yet.
         self._status: int | None = None  # None until the headers are complete.
         self._headers: dict[bytes, str] = {}
         self._cookies: list[str] = []
@@ -144,7 +155,7 @@ class ResponseReader:
         self._received_bytes += len(data)
         _check_size(self._received_bytes)
         try:
-            self._parser.feed_data(data)
+            self._parse(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.keeps_alive = False
             # If the response is complete already, only the bytes after it are wrong, such as a body after status 204.
@@ -160,6 +171,22 @@ class ResponseReader:
         """
         del self._parser
 
+    def _parse(self, data: bytes) -> None:
+        """Pass bytes to the parser, but hold back each head until it is complete and can be normalized."""
+        if self._status is not None:
+            self._parser.feed_data(data)
+            return
+        searched = max(0, len(self._head) - 2)  # The empty line may have begun in the previous bytes.
+        self._head += data
+        while self._status is None and (end := _END_OF_HEAD.search(self._head, searched)):
+            self._parser.feed_data(_normalize_head(bytes(self._head[: end.end()])))
+            del self._head[: end.end()]
+            searched = 0
+        is_other_protocol = not b"HTTP/".startswith(self._head[:5])  # It may never send an empty line.
+        if self._status is not None or is_other_protocol:
+            self._parser.feed_data(bytes(self._head))
+            self._head.clear()
+
     # The callbacks of httptools
 
     def on_message_begin(self) -> None:
@@ -168,7 +195,7 @@ class ResponseReader:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         name = name.lower()
-        text = value.decode("latin-1").strip()
+        text = value.strip().decode("latin-1")
         if name == b"set-cookie":
             self._cookies.append(text)
         else:
@@ -213,21 +240,52 @@ def _header_line(name: str, value: str) -> str:
     return line
 
 
+def _as_ascii(url: str, encoding: str) -> str:
+    """Percent-encode the characters outside ASCII, as a browser does (RFC 3987, 3.1)."""
+    return _NOT_ASCII.sub(lambda match: quote(match[0], encoding=encoding), url)
+
+
+def _normalize_head(head: bytes) -> bytes:
+    """Unfold headers (RFC 9112, 5.2) and merge equal Content-Lengths (RFC 9110, 8.6), which httptools rejects.
+
+    Lengths that differ stay an error, because nobody knows where such a body ends.
+    """
+    head = b" ".join(part.removesuffix(b"\r") for part in _FOLD.split(head))
+    lengths = b",".join(_CONTENT_LENGTH.findall(head)).split(b",")
+    if len(lengths) > 1 and len(set(map(bytes.strip, lengths))) == 1:
+        status_line, _, headers = _CONTENT_LENGTH.sub(b"", head).partition(b"\n")
+        return b"%b\nContent-Length: %b\r\n%b" % (status_line, lengths[0].strip(), headers)
+    return head
+
+
 def _decompress(body: bytes, encoding: str) -> bytes:
     """Return a body without its Content-Encoding. Raises ValueError."""
     if body and encoding in UNSUPPORTED_ENCODINGS:
         raise ValueError(f"cannot decompress {encoding}; remove it from the header Accept-Encoding")
     if not body or encoding not in ZLIB_ENCODINGS:
         return body
-    stream = zlib.decompressobj(GZIP_OR_ZLIB)
+    read = _read_gzip if body.startswith(GZIP_MAGIC) else _read_zlib
     try:
         # Stop one byte after the limit. That shows that a body is too large, without filling the memory.
-        content = stream.decompress(body, MAX_RESPONSE_BYTES + 1)
-    except zlib.error as error:
+        content = read(body, MAX_RESPONSE_BYTES + 1)
+    except (zlib.error, gzip.BadGzipFile, EOFError) as error:
         raise ValueError(f"cannot decompress the body: {error}") from error
     _check_size(len(content))
-    if not stream.eof or stream.unused_data:
-        raise ValueError(f"the body is not one complete {encoding} stream")
+    return content
+
+
+def _read_gzip(body: bytes, max_bytes: int) -> bytes:
+    """Decompress all members (RFC 1952, 2.2)."""
+    with gzip.GzipFile(fileobj=BytesIO(body)) as file:
+        return file.read(max_bytes)
+
+
+def _read_zlib(body: bytes, max_bytes: int) -> bytes:
+    stream = zlib.decompressobj()
+    content = stream.decompress(body, max_bytes)
+    is_complete = stream.eof and not stream.unused_data
+    if len(content) < max_bytes and not is_complete:
+        raise zlib.error("it is not one complete stream")
     return content
 
 
