@@ -18,6 +18,7 @@ from itertools import count
 from typing import NamedTuple
 
 from chaosctl.services.traffic.labels import MAX_MASKED_BYTES, MAX_NAME_LENGTH, LabelList, Meaning, mask_name
+from chaosctl.services.traffic.redis_commands import command_info
 from chaosctl.services.traffic.stream import ByteStream, Parsing, Unreadable, check_table_size
 from chaosctl.support.answer_labels import AnswerKind
 from chaosctl.support.masking import mask_bytes
@@ -150,73 +151,43 @@ _UNLABELLED_COMMAND = re.compile(
     r"HELLO|AUTH|CLIENT|SELECT|PING|ECHO|INFO|COMMAND|CONFIG|ACL|SCRIPT|FUNCTION|QUIT|RESET"
 )
 _SUBSCRIPTION_COMMAND = re.compile(r"[PS]?(UN)?SUBSCRIBE")
-_READ_ONLY_COMMAND = re.compile(
-    r"(H|M|HM|JSON\.)?GET(ALL|BIT|RANGE)?|H?EXISTS|H?P?TTL|TYPE|TIME|H?KEYS|HVALS|DBSIZE|(UN)?WATCH|WAIT|.?SCAN|.*LEN"
-    r"|.*CARD|.*COUNT|[LXZ](REV)?RANGE(BY.*)?|LINDEX|LPOS|.*MEMBERS?|ZM?SCORE|Z(REV)?RANK|[SZ](DIFF|INTER|UNION)"
-    r"|XREAD|XINFO|XPENDING|PUBSUB|.*_RO"
+_OTHER_READ_ONLY_COMMAND = re.compile(
+    r"TIME|(UN)?WATCH|WAIT(AOF)?|PUBSUB|JSON\.(GET|ARRLEN|OBJLEN|STRLEN)|BF\.CARD|(CF|TOPK)\.COUNT"
 )
-"""The commands that only read. We assume that any other command may write."""
+"""These change nothing, but the table does not say so: they read no data either, or belong to a module."""
 
 SCRIPT_HASH_DIGITS = 6
 
 
 _SCRIPT_VERBS = ("EVAL", "FCALL")  # Also with a suffix, as in EVALSHA_RO.
 
-_ALL_ARGUMENTS = slice(None)
-
-_KEYS_BY_COMMAND: dict[str, slice] = {
-    **dict.fromkeys(("DEL", "UNLINK", "EXISTS", "TOUCH", "MGET", "WATCH"), _ALL_ARGUMENTS),
-    **dict.fromkeys(("PFCOUNT", "PFMERGE", "RENAME", "RENAMENX", "RPOPLPUSH"), _ALL_ARGUMENTS),
-    **dict.fromkeys(("SDIFF", "SINTER", "SUNION", "SDIFFSTORE", "SINTERSTORE", "SUNIONSTORE"), _ALL_ARGUMENTS),
-    **dict.fromkeys(("LMOVE", "BLMOVE", "BRPOPLPUSH", "SMOVE", "COPY", "ZRANGESTORE"), slice(2)),
-    **dict.fromkeys(("MSET", "MSETNX"), slice(None, None, 2)),  # Keys and values alternate.
-    **dict.fromkeys(("XGROUP", "XINFO"), slice(1, 2)),  # After a subcommand.
-}
-"""Which arguments of a command are keys. By default, only the first is."""
-
-_KEY_COUNT_INDEX_BY_COMMAND = {"LMPOP": 0, "ZMPOP": 0, "BLMPOP": 1, "BZMPOP": 1}
-"""For the commands that say how many keys they have: the index of that argument. The keys follow it."""
-_KEYLESS_COMMAND = re.compile(r"S?PUBLISH|PUBSUB|SCAN|KEYS|WAIT|FLUSH.*")
-"""The commands whose first argument is not a key, although it appears in their label."""
+_BLOCKING_POPS = ("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX")
 
 
 def _describe_command(command: RedisValue, exchange: int) -> Meaning:
     """Label a command with its verb and its masked first key, such as `GET user:*`."""
     verb, arguments = command.verb, command.words[1:]
-    keys = [mask_name(key) for key in _keys_of(verb, arguments)]
+    info = command_info(verb, arguments)
+    may_write = not (info.is_read_only or _OTHER_READ_ONLY_COMMAND.fullmatch(verb))
+    keys: list[bytes] = []
+    reads: set[str] = set()
+    writes: set[str] = set()
+    for spec in info.key_specs:
+        found = spec.keys_in(command.words, command.length)
+        keys += found
+        touched = writes if may_write and not spec.is_read_only else reads
+        touched.update(map(mask_name, found))
+    if verb in _BLOCKING_POPS:
+        keys.sort()  # Workers rotate their queues to be fair to each, but the same poll must keep its label.
+
     name = verb
-    is_script = verb.startswith(_SCRIPT_VERBS)
-    if is_script:
+    if verb.startswith(_SCRIPT_VERBS):
         argument_count = command.length - 3 - int(arguments[1])  # After the verb, the script and the number of keys.
         name = f"script {_script_name(verb, arguments[0])}({argument_count})"
-    may_write = not _READ_ONLY_COMMAND.fullmatch(verb)
-    may_read = is_script or not may_write
-    touched = frozenset(() if _KEYLESS_COMMAND.fullmatch(verb) else keys)
-    return Meaning(
-        f"{name} {keys[0]}" if keys else name,
-        exchange,
-        commits=may_write,
-        reads=touched if may_read else frozenset(),
-        writes=touched if may_write else frozenset(),
-    )
-
-
-def _keys_of(verb: str, arguments: list[bytes]) -> list[bytes]:
-    """Return the arguments that are keys. For `EVAL script 2 jobs done 30`, the count 2 selects `jobs` and `done`."""
-    count_index = 1 if verb.startswith(_SCRIPT_VERBS) else _KEY_COUNT_INDEX_BY_COMMAND.get(verb)
-    if count_index is not None:
-        key_count = int(arguments[count_index])
-        after_count = arguments[count_index + 1 :]
-        return after_count[:key_count]
-    if verb in ("BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX"):
-        # The last argument is the timeout. Workers change the order of their queues to be fair to each, so we sort the
-        # keys. Otherwise the same poll would get different labels.
-        return sorted(arguments[:-1])
-    if verb in ("XREAD", "XREADGROUP"):
-        streams_index = [word.upper() for word in arguments].index(b"STREAMS")
-        keys_and_ids = arguments[streams_index + 1 :]
-        return keys_and_ids[: len(keys_and_ids) // 2]
-    return arguments[_KEYS_BY_COMMAND.get(verb, slice(1))]
+        reads |= writes
+    shown = keys if info.key_specs else arguments  # Such as the channel of PUBLISH.
+    label = f"{name} {mask_name(shown[0])}" if shown else name
+    return Meaning(label, exchange, commits=may_write, reads=frozenset(reads), writes=frozenset(writes))
 
 
 def _script_name(verb: str, script: bytes) -> str:
