@@ -51,6 +51,37 @@ def read_table_indexes(words: list[str]) -> Iterator[int]:
             is_table_next = levels[-1].advance(words, index)
 
 
+def deleted_table_indexes(words: list[str], first_target: int) -> Iterator[int]:
+    """Yield the index of each table from which a DELETE removes rows.
+
+    MariaDB allows several targets, which may be aliases: `DELETE o, i.* FROM orders o JOIN items AS i`.
+    """
+    aliases = _table_indexes_by_alias(words)
+    for index in range(first_target, len(words)):
+        if index == first_target or words[index - 1] == ",":
+            yield aliases.get(words[index].strip("`"), index)
+        elif words[index] not in (",", "*"):
+            return
+
+
+def _table_indexes_by_alias(words: list[str]) -> dict[str, int]:
+    """Return the tables that a DELETE reads, by the word after each. Aliases of a subquery are not visible outside."""
+    tables = set(read_table_indexes(words))
+    aliases = {}
+    is_subquery_by_depth = [False]
+    for index, word in enumerate(words[:-1]):
+        if word == "(":
+            is_subquery_by_depth.append(is_subquery_by_depth[-1])
+        elif word == ")" and len(is_subquery_by_depth) > 1:
+            is_subquery_by_depth.pop()
+        elif word == "SELECT":
+            is_subquery_by_depth[-1] = True
+        table_index = index - 1 if word == "AS" else index
+        if table_index in tables and not is_subquery_by_depth[-1]:
+            aliases[words[index + 1].strip("`")] = table_index
+    return aliases
+
+
 @dataclass
 class _Level:
     """The state of the search for tables at one depth of brackets. The statement itself is the outermost level."""
