@@ -9,6 +9,7 @@ import gzip
 
 import pytest
 
+from chaosctl.analysis.importing.edn_lines import entries_by_line
 from chaosctl.analysis.importing.formats import MAX_DIAGNOSTICS, import_history
 from chaosctl.support.errors import BadInput
 
@@ -338,3 +339,13 @@ def test_any_number_of_tags_is_dropped(import_text):
 def test_a_get_without_a_key_may_follow_rows_with_keys(import_text, value):
     get = f"{{:process 1 :type :invoke :f :get}}\n{{:process 1 :type :ok :f :get :value {value}}}"
     assert import_text(KEYED_EDN + get).recording.operations[4].type == "ok"
+
+
+def test_edn_may_have_symbolic_numbers_and_any_key():
+    lines = ["[##Inf [1] ##-Inf ##NaN]", '{["n1" "n2"] :cut, {:a 1} 2}']
+    assert entries_by_line(lines) == [(1, ["##Inf", [1], "##-Inf", "##NaN"]), (2, {'["n1","n2"]': "cut", "{a:1}": 2})]
+
+
+def test_keys_within_keys_do_not_grow_exponentially():
+    line = "{" * 20 + '["a"]' + " 1}" * 20
+    assert len(str(entries_by_line([line]))) in range(len(line), 2 * len(line))
