@@ -19,7 +19,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.validation.fault_order import start_times
 from chaosctl.experiment.values import Range, duration_text, toml_assignments
-from chaosctl.support.text import can_encode, wrap_words
+from chaosctl.support.text import align_left, can_encode, text_width, truncate, wrap_words
 
 MAX_REPETITIONS = 50_000
 """Later repetitions of a fault are not drawn. This is enough for an hour with ten faults a second."""
@@ -57,19 +57,19 @@ def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = U
     `longest_s` is how long the workload may run, if waits for the system can make it outlast its `duration`.
     """
     width = max(width, MIN_WIDTH_CHARS)
-    lines = [_truncate(line, width) for line in wrap_words(_caption(experiment, longest_s), width)]
+    lines = [truncate(line, width, "~") for line in wrap_words(_caption(experiment, longest_s), width)]
     if not experiment.faults:
         return "\n".join([*lines, "No faults."])
 
     names = [fault.name or fault.kind for fault in experiment.faults]
-    label_width = min(max(len(name) for name in names), width // 4)
+    label_width = min(max(map(text_width, names)), width // 4)
     indent = label_width + 2
     scale = _Scale(experiment.duration, width - indent)
 
     lines.append("")
     lines += [" " * indent + row for row in _axis(scale, glyphs)]
     for name, fault, start in zip(names, experiment.faults, start_times(experiment.faults), strict=True):
-        label = _truncate(name, label_width).ljust(indent)
+        label = align_left(truncate(name, label_width, "~"), indent)
         bar = _bar(fault, start, scale, glyphs)
         lines.append(f"{label}{bar}".rstrip())
         lines += wrap_words(_settings_text(fault), width, prefix="  ", indent="    ")
@@ -167,7 +167,3 @@ def _settings_text(fault: FaultTable) -> str:
     """Return the line below a bar, such as `crash: at = "2s"`."""
     settings = {key: value for key, value in as_written(fault).items() if key not in {"name", "kind"}}
     return f"{fault.kind}: {', '.join(toml_assignments(settings))}"
-
-
-def _truncate(text: str, width: int) -> str:
-    return text if len(text) <= width else text[: width - 1] + "~"

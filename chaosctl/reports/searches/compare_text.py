@@ -55,7 +55,7 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, is_shown_on_request
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import align_table, plural, printable
+from chaosctl.support.text import align_left, align_table, plural, printable, text_width
 from chaosctl.support.units import to_ns
 
 VERDICT_AND_LABEL = {
@@ -455,11 +455,11 @@ def _timeline_lines(document: CompareDocument, symbols: Symbols, width: int) -> 
 
     rows = _timeline_rows(columns, symbols)
     every_series = all_series(document)
-    label_width = max(len(printable(label)) for label, _ in rows) + 2
+    label_width = max(text_width(printable(label)) for label, _ in rows) + 2
     windows = max(len(series["values"]) for series in every_series)
     if len(rows) > MAX_TIMELINE_ROWS or label_width + windows > width:
         return []
-    lines = [printable(label).ljust(label_width) + signs for label, signs in rows]
+    lines = [align_left(printable(label), label_width) + signs for label, signs in rows]
     axis = timeline.ticks(timeline.TimeAxis(windows, windows * to_ns(document["window_s"])))
     key = f"Operations over time: {symbols.levels[-1]} all ok  {symbols.outage} none ok"
     if any(series["kind"] == "anomaly" for series in every_series):
@@ -521,7 +521,7 @@ def _table_lines(
     block: list[int] = []
     for column in range(len(labels)):
         # A block needs one column besides the repeated ones, even if that makes it too wide.
-        if len(block) > len(repeated) and max(map(len, _block_lines(rows, [*block, column]))) > width:
+        if len(block) > len(repeated) and max(map(text_width, _block_lines(rows, [*block, column]))) > width:
             yield from ("", *_block_lines(rows, block))
             block = list(repeated)
         block.append(column)

@@ -40,7 +40,7 @@ from chaosctl.reports.wording.formatting import (
 )
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import align_table, plural, printable, shell_argument, wrap_words
+from chaosctl.support.text import align_table, plural, printable, shell_argument, text_width, wrap_words
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -355,7 +355,7 @@ def _metrics_table(document: SweepDocument, width: int) -> Iterator[str]:
     if not keys:
         return
     lines = align_table(metric_rows(metrics, keys))
-    if max(map(len, lines)) > width:
+    if max(map(text_width, lines)) > width:
         lines = align_table(metric_rows(metrics, keys, NARROW_QUANTILES))
     yield from ("", *lines)
     if note := metrics_note(document, keys):

@@ -30,7 +30,7 @@ from chaosctl.reports.timeline.facts import fact_rows
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import printable
+from chaosctl.support.text import printable, text_width
 
 DIAGRAM_ROWS = 20
 MAX_FAULT_ROWS = 4
@@ -114,9 +114,9 @@ def _next_commands(summary: Summary, main: Explanation, width: int) -> Iterator[
         f"chaosctl report --html {name}": "step through the diagram",
         f"chaosctl report --all {name}": "every check and metric",
     }
-    column = max(map(len, purposes))
-    comments = {command: f"{'':{column - len(command)}}  # {purpose}" for command, purpose in purposes.items()}
-    has_room = all(parts.INDENT + len(command + comment) <= width for command, comment in comments.items())
+    column = max(map(text_width, purposes))
+    comments = {command: f"{'':{column - text_width(command)}}  # {purpose}" for command, purpose in purposes.items()}
+    has_room = all(parts.INDENT + text_width(command + comment) <= width for command, comment in comments.items())
     for command, comment in comments.items():
         yield parts.unwrapped_line(f"  {command}").append(comment if has_room else "", "dim")
     yield parts.unwrapped_line(f"  {main.next_command}")

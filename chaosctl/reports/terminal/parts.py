@@ -11,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 
-from rich.cells import cell_len
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
@@ -30,7 +29,7 @@ from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
 from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
-from chaosctl.support.text import printable, shorten, wrap_words
+from chaosctl.support.text import align_left, align_right, printable, shorten, text_width, wrap_words
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "error": "bold red"}
 """The Rich style of each verdict. A run has "error" if it ended without one."""
@@ -79,7 +78,7 @@ def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = 
     """
     first = headline(summary, symbols)
     tested = f"    {summary.tested}"
-    if first.cell_len + len(tested) <= width:
+    if first.cell_len + text_width(tested) <= width:
         yield first.append(tested)
     else:
         yield Group(first, paragraph_of(summary.tested.replace("seed ", "seed\N{NO-BREAK SPACE}"), width))
@@ -99,15 +98,15 @@ def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = 
 
 def named_rows(rows: Sequence[SummaryRow], symbols: Symbols, width: int, *, is_expected: bool) -> Iterator[Text]:
     """Lay out names and texts in two columns. Only the row of a threshold repeats the name above it."""
-    column = INDENT + min(width // 3, max(len(row.name) for row in rows)) + COLUMN_SPACING
+    column = INDENT + min(width // 3, max(text_width(row.name) for row in rows)) + COLUMN_SPACING
     previous_name = ""
     for row in rows:
         style = verdict_style(row.result, is_expected=is_expected) if row.result else ""
         is_continued = row.name == previous_name and (row.name == CONSISTENCY or not row.result)
         label = "" if is_continued else row.name
         previous_name = row.name
-        name = f"{symbols.verdicts.get(row.result, ' ')} {label} ".ljust(column)
-        text = wrap_text(row.text, width - len(name)).replace("\n", "\n" + " " * column)
+        name = align_left(f"{symbols.verdicts.get(row.result, ' ')} {label} ", column)
+        text = wrap_text(row.text, width - text_width(name)).replace("\n", "\n" + " " * column)
         yield Text.assemble((name, style), text, overflow="ignore")
 
 
@@ -156,11 +155,11 @@ def _narrow_block(
     rows = [row for row, _ in lines]
     heading, drawings = narrow_lines(diagram, rows, symbols)
     time_width = max(len(time_text(row.step.time_ns)) for row in rows)
-    text_width = max(MIN_QUOTE_WIDTH, width - (INDENT + len(heading) + time_width + COLUMN_SPACING))
+    text_room = max(MIN_QUOTE_WIDTH, width - (INDENT + len(heading) + time_width + COLUMN_SPACING))
     remark = join_nonempty(", ", count, *narrow_legend(rows, symbols))
     texts = [Text.assemble((f"  {heading.rstrip()}", "bold"), (remark and f" ({remark})", "dim"))]
     for (row, text), (drawing, lifelines) in zip(lines, drawings, strict=True):
-        first, *others = wrap_text(text, text_width).split("\n")
+        first, *others = wrap_text(text, text_room).split("\n")
         texts.append(unwrapped_line(f"  {drawing}{time_text(row.step.time_ns):>{time_width}}  {first}"))
         texts += [unwrapped_line(f"  {lifelines}{'':{time_width}}  {other}") for other in others]
     return Group(*texts)
@@ -264,8 +263,8 @@ def table_rows(
 def _column_widths(rows: Sequence[Sequence[str]], room: int) -> list[int]:
     """Narrow the widest columns until all fit the room, but none below its longest word."""
     columns = list(zip(*rows, strict=True))
-    widths = [max(1, *map(cell_len, column)) for column in columns]
-    word_widths = [max(1, *map(cell_len, glue_units(" ".join(column)).split(" "))) for column in columns]
+    widths = [max(1, *map(text_width, column)) for column in columns]
+    word_widths = [max(1, *map(text_width, glue_units(" ".join(column)).split(" "))) for column in columns]
     for _ in range(sum(widths) - room):
         narrowable = [number for number, width in enumerate(widths) if width > word_widths[number]]
         if narrowable:
@@ -274,5 +273,4 @@ def _column_widths(rows: Sequence[Sequence[str]], room: int) -> list[int]:
 
 
 def _aligned(text: str, alignment: str, width: int) -> str:
-    padding = " " * (width - cell_len(text))
-    return text + padding if alignment == "<" else padding + text
+    return align_left(text, width) if alignment == "<" else align_right(text, width)

@@ -25,7 +25,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.reports.wording.fault_text import name_and_kind
 from chaosctl.reports.wording.formatting import slice_label, time_ticks
 from chaosctl.reports.wording.symbols import Symbols
-from chaosctl.support.text import printable
+from chaosctl.support.text import align_left, printable, truncate
 
 MAX_LABEL_CHARS = 22
 
@@ -129,4 +129,4 @@ def ticks(axis: TimeAxis) -> str:
 
 
 def _fit_label(label: str, width: int) -> str:
-    return label.ljust(width) if len(label) <= width else label[: width - 1] + "."
+    return align_left(truncate(label, width, "."), width)
