@@ -21,6 +21,7 @@ from chaosctl.runner.runtimes import cpu_probe, delays
 from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.checks.recording_builder import RecordingBuilder
+from tests.analysis.verdict.runner_events import machine_busy
 from tests.conftest import plan_of
 
 EXPERIMENT = """
@@ -202,6 +203,20 @@ def test_a_saturated_run_ends_early_and_starts_again_more_slowly(monkeypatch, tm
     assert (runs[0].verdict.verdict, runs[0].recording.complete) == ("unknown", False)
     assert len(notices) == 1
     assert notices[0].startswith("The CPU was saturated by this run's own 3 nodes and load: repeating it")
+
+
+@pytest.mark.parametrize(("is_own_load", "why"), [(True, "used up by this run's own"), (False, "machine became busy")])
+def test_the_notice_of_a_repetition_says_who_had_the_cpu(monkeypatch, tmp_path, is_own_load, why):
+    first = fake_run("unknown", 3)
+    first.recording = RecordingBuilder(machine_busy((0, 40), slowdown_needed=3, is_own_load=is_own_load)).recording()
+    monkeypatch.setattr(slow_motion, "run_on_processes", Mock(side_effect=[first, fake_run()]))
+    monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
+    notices = []
+
+    slow_motion.run_slow_enough(plan_of(EXPERIMENT), tmp_path, notify=notices.append)
+
+    [notice] = notices
+    assert why in notice
 
 
 @pytest.mark.parametrize(("is_short", "slowdown"), [(False, 3), (True, 0)])

@@ -5,7 +5,8 @@ follow that no fault caused. The verdict must not blame the system for that. So 
 records up to three events, each of which sums up the whole run:
 
 - `MachineBusy`: a process waited for a processor or the disk for longer than a timer. Each such wait is a *delay*.
-  If the run's own nodes have used up the processors, it was *saturated*, and other programs are not to blame.
+  If the run's own nodes have used up the processors, other programs are not to blame. If that lasted, the run was
+  *saturated*.
 - `MessagesLate`: messages were late on average.
 - `RateNotKept`: chaosctl sent operations later than the workload's rate requires.
 
@@ -108,8 +109,7 @@ def describe_busy_machine(recording: Recording) -> str | None:
     """Describe the longest delay, with advice. Return None if none was recorded."""
     for event in events_of(recording, MachineBusy):
         if event.is_saturated:
-            advice = _advice(recording, "Use fewer nodes, or a lower workload.rate.")
-            return f"{describe_saturation(recording)}. {advice}"
+            return f"{describe_own_load(recording)}. {_advice(recording)}"
         # chaosctl records the event under its own name. If that is also the name of the process, it waited itself.
         process = "chaosctl" if event.process == event.node else event.process
         effect = "which can change the result"
@@ -124,10 +124,15 @@ def is_saturated(recording: Recording) -> bool:
     return any(event.is_saturated for event in events_of(recording, MachineBusy))
 
 
-def describe_saturation(recording: Recording) -> str:
-    """Return what a saturated run lacked, without a full stop."""
+def describe_own_load(recording: Recording) -> str | None:
+    """Say that the run itself has used up the CPU, without a full stop. Return None if nothing shows that."""
     count = len(recording.info.nodes)
-    return f"The CPU was saturated by this run's own {count} {plural(count, 'node')} and load"
+    cause = f"this run's own {count} {plural(count, 'node')} and load"
+    if is_saturated(recording):
+        return f"The CPU was saturated by {cause}"
+    if any(event.is_own_load for event in events_of(recording, MachineBusy)):
+        return f"The CPU was briefly used up by {cause}"
+    return None
 
 
 def slowdown_needed(recording: Recording) -> float:
@@ -171,9 +176,13 @@ def _describe_late_messages(recording: Recording) -> str | None:
 
 
 def _busy_text(recording: Recording, symptom: str) -> str:
-    return f"The machine was busy: {symptom}. {_advice(recording, 'Stop other programs and repeat.')}"
+    cause = describe_own_load(recording) or "The machine was busy"
+    return f"{cause}: {symptom}. {_advice(recording)}"
 
 
-def _advice(recording: Recording, without_slowdown: str) -> str:
-    factor = slowdown_advised(recording)
-    return f"Rerun with `chaosctl run --slowdown {factor:g}`." if factor else without_slowdown
+def _advice(recording: Recording) -> str:
+    if factor := slowdown_advised(recording):
+        return f"Rerun with `chaosctl run --slowdown {factor:g}`."
+    if describe_own_load(recording):
+        return "Use fewer nodes, or a lower workload.rate."
+    return "Stop other programs and repeat."

@@ -17,8 +17,10 @@ With a slowdown of 4, a window of 50 ms takes 200 ms of real time, and a real wa
 """
 
 import os
+import sys
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 import trio
@@ -98,6 +100,8 @@ class MachineDelay(NamedTuple):
     stalls: tuple[CpuStall, ...] = ()
     """The longest stall in each window of `WINDOW_S`."""
     saturations: tuple[Saturation, ...] = ()
+    is_own_load: bool = False
+    """Whether the run's own processes had the CPU during the longest delay, and not other programs."""
 
 
 class DelayMonitor:
@@ -118,6 +122,7 @@ class DelayMonitor:
         self._core_count = core_count()
         self._last_sample_ns = now_ns()
         self._last_sample_by_thread: dict[str, CpuTime] = {}
+        self._idle_ns_by_core: dict[str, int] = {}
 
         # Since the last `take`.
         self._backlog_ns_by_thread: dict[str, int] = {}
@@ -125,6 +130,8 @@ class DelayMonitor:
         self._saturations: list[Saturation] = []
         self._longest_stall_by_window: dict[int, CpuStall] = {}
         self._longest_ns_by_process: dict[str, int] = {}
+        self._longest_sampled_ns = 0
+        self._is_own_load = False
         self._total_lateness_ns = 0.0
         self._timer_count = 0
 
@@ -133,13 +140,17 @@ class DelayMonitor:
         self.sample()  # Otherwise the next window would include waits from before this call.
         process, longest_ns = max(self._longest_ns_by_process.items(), key=lambda item: item[1], default=("", 0))
         mean_ns = round(self._total_lateness_ns / max(1, self._timer_count))
-        delay = MachineDelay(process, longest_ns, mean_ns, self.peek_stalls(), tuple(self._saturations))
+        delay = MachineDelay(
+            process, longest_ns, mean_ns, self.peek_stalls(), tuple(self._saturations), self._is_own_load
+        )
 
         self._backlog_ns_by_thread.clear()
         self._windows.clear()
         self._saturations.clear()
         self._longest_stall_by_window.clear()
         self._longest_ns_by_process.clear()
+        self._longest_sampled_ns = 0
+        self._is_own_load = False
         self._total_lateness_ns = 0.0
         self._timer_count = 0
         return delay
@@ -193,6 +204,8 @@ class DelayMonitor:
                 if name == RUNNER:
                     runner_ran_ns += used.ran_ns
 
+        if self.sees_backlogs:
+            self._attribute_longest_delay(sum(used.ran_ns for used in by_thread.values()), real_ns)
         self._windows.append(_CpuWindow(start_ns, by_thread, runner_ran_ns))
         if self.sees_backlogs and len(self._windows) == SATURATION_WINDOWS:
             self._record_saturation()
@@ -210,6 +223,25 @@ class DelayMonitor:
             delay_ns += backlog_ns
             self._backlog_ns_by_thread[thread] = delay_ns
         self.record_delay(process, delay_ns)
+
+    def _attribute_longest_delay(self, ran_ns: int, real_ns: float) -> None:
+        """If the longest delay so far has ended in this window, note whether the run's own work explains it.
+
+        Nodes that wake together wait for each other, even if the cores are idle for the rest of the window. So we
+        compare our CPU time with that of all programs. It must also cover the delay, unlike that of a blocked runner.
+        """
+        before, self._idle_ns_by_core = self._idle_ns_by_core, idle_ns_by_core()
+        longest_ns = max(self._longest_ns_by_process.values(), default=0)
+        if longest_ns <= self._longest_sampled_ns:
+            return
+        self._longest_sampled_ns = longest_ns
+
+        busy_ns = real_ns * self._core_count  # A container's quota may be less than the cores that it can run on.
+        if cores := before.keys() & self._idle_ns_by_core.keys():
+            idle_ns = sum(self._idle_ns_by_core[core] - before[core] for core in cores)
+            busy_ns = min(busy_ns, real_ns * len(cores) - idle_ns)
+        waited_ns = min(real_ns, longest_ns * self._slowdown)
+        self._is_own_load = ran_ns > OWN_SHARE * max(busy_ns, waited_ns)
 
     def _record_saturation(self) -> None:
         """Record a `Saturation` if the run was saturated during the last `SATURATION_WINDOWS` windows.
@@ -245,6 +277,21 @@ def cpu_wait_ns(pid: int) -> int:
     times = cpu_times(pid).values()
     longest_runnable_ns = max((time.ran_ns + time.waited_ns for time in times), default=0)
     return max(0, longest_runnable_ns - sum(time.ran_ns for time in times))
+
+
+def idle_ns_by_core() -> dict[str, int]:
+    """Return for how long each core that we may use has been idle, in steps of about 10 ms. Only Linux tells that."""
+    idle_ns: dict[str, int] = {}
+    if sys.platform == "linux":
+        cores = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+        tick_ns = NS_PER_S // os.sysconf("SC_CLK_TCK")
+        with suppress(OSError, ValueError), open("/proc/stat", encoding="ascii") as file:
+            for line in file:
+                name, _, ticks = line.partition(" ")
+                if name in cores:
+                    _user, _nice, _system, idle, iowait, *_ = ticks.split()
+                    idle_ns[name] = (int(idle) + int(iowait)) * tick_ns
+    return idle_ns
 
 
 def cpu_times(pid: int) -> dict[str, CpuTime]:

@@ -14,7 +14,7 @@ NODES = ("n1", "n2", "n3", "n4")
 def watched(monkeypatch):
     """Return the delays of processes on two cores that run and wait for so many milliseconds in each window."""
 
-    def watch(times_ms, window_count=10):
+    def watch(times_ms, window_count=10, idle_ms=0):
         window = 0
 
         def cpu_times(name):
@@ -22,6 +22,7 @@ def watched(monkeypatch):
 
         monkeypatch.setattr(delays, "cpu_times", cpu_times)
         monkeypatch.setattr(delays, "core_count", lambda: 2)
+        monkeypatch.setattr(delays, "idle_ns_by_core", lambda: dict.fromkeys("01", window * idle_ms * NS_PER_MS))
         monitor = DelayMonitor(1, lambda: window * WINDOW_MS * NS_PER_MS)
         monitor.pids_by_name = lambda: {name: name for name in times_ms}
         monitor.take()
@@ -42,6 +43,20 @@ def test_four_nodes_that_always_want_two_cores_saturate_them_twice_over(watched)
 def test_many_nodes_saturate_the_cores_by_queueing_for_them_although_each_rests(watched, waited_ms, is_saturated):
     delay = watched({f"n{number}": (10, waited_ms) for number in range(9)})
     assert bool(delay.saturations) == is_saturated
+
+
+@pytest.mark.parametrize(
+    ("ran_ms", "idle_ms", "is_own_load"),
+    [
+        pytest.param(25, 0, True, id="the nodes fill both cores"),
+        pytest.param(10, 30, True, id="the cores are otherwise idle"),
+        pytest.param(10, 0, False, id="other programs take the rest"),
+        pytest.param(1, 48, False, id="too little work to explain the wait"),
+    ],
+)
+def test_a_wait_is_blamed_on_those_who_had_the_cpu(watched, ran_ms, idle_ms, is_own_load):
+    delay = watched(dict.fromkeys(NODES, (ran_ms, 20)), window_count=1, idle_ms=idle_ms)
+    assert (delay.longest_ns, delay.is_own_load) == (20 * NS_PER_MS, is_own_load)
 
 
 def test_a_burst_is_no_saturation(watched):

@@ -518,6 +518,8 @@ class MachineBusy(RunnerEvent):
     """
     is_saturated: bool = False
     """Whether the run's own processes needed more CPU than there is. All of that time then counts as a delay."""
+    is_own_load: bool = False
+    """Whether the run's own processes used up the CPU during the longest delay, if too briefly for saturation."""
     delays: tuple[tuple[float, float], ...] = ()
     """Start and length of each delay."""
     slowdown_needed: float = 0
