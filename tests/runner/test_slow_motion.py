@@ -241,6 +241,13 @@ def test_only_true_timeouts_limit_a_stall(pattern, options, seconds, option):
     assert plan.tolerance.max_harmless_stall == (pytest.approx(seconds), f"system.options.{option}")
 
 
+@pytest.mark.parametrize("name", ["none", "hot-manual", "hot-automatic", "cold-manual", "cold-automatic"])
+def test_the_standby_experiments_need_no_finer_timing_than_an_election(name):
+    """Five nodes on an idle machine wait for each other for a few milliseconds all the time."""
+    (plan,) = load_plans([f"leader-workers/{name}"], seed=1, overrides=[], simulate=False)
+    assert plan.tolerance.shortest_timer_s >= HEARTBEAT_S
+
+
 @pytest.mark.parametrize(("gaps_s", "is_busy"), [([0.03], False), ([0.03] * 3, True)])
 def test_one_short_gap_in_the_probe_is_no_busy_machine(monkeypatch, gaps_s, is_busy):
     readings = accumulate([0, *gaps_s, *[0.0001] * 2000])
