@@ -51,7 +51,7 @@ def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     assert (process.returncode, stderr) == (ExitCode.INTERRUPTED, "")
     assert interrupted["is_interrupted"]
     assert interrupted["seeds"] >= min_finished_seeds
-    wait_until(lambda: not list_processes_in(process.pid))  # The fork server exits a moment later.
+    wait_until(lambda: not list_processes_in(process.pid))
 
     resumed = json.loads(run_sweep("--seeds", "60", "--json", cwd=tmp_path).stdout)
 

@@ -1,10 +1,10 @@
-"""Import everything that a run may need. The fork server of `Pool` imports this module once, before it forks workers.
+"""Imports everything that a run may need, in the process from which `Pool` forks its workers.
 
-The fork server is the process from which `multiprocessing` copies each worker. A worker inherits its modules, so it
-starts quickly. All workers of a search also run the same code, even if someone edits a source file meanwhile.
+A worker inherits the modules, so it starts quickly. All workers of a search also run the same code, even if someone
+edits a source file meanwhile.
 """
 
-import sys
+from functools import cache
 from importlib import import_module
 
 from chaosctl.analysis.checks import load_check
@@ -14,7 +14,8 @@ from chaosctl.runner.catalogue import catalogue, load_fault, load_metric, load_w
 JOB_MODULES = ("chaosctl.search.seed_job", "chaosctl.runner.runtimes.simulation")
 
 
-def _preload() -> None:
+@cache
+def preload() -> None:
     for module in JOB_MODULES:
         import_module(module)
 
@@ -30,9 +31,3 @@ def _preload() -> None:
         load_check(check)
     for metric in names.dimensions_by_metric():
         load_metric(metric)
-
-
-# If the fork server cannot fork, for example for lack of memory, it exits with an exception. `Pool` notices that and
-# gives the user a short error with advice. This hook keeps the server from printing a traceback as well.
-sys.excepthook = lambda *_error: None
-_preload()

@@ -27,7 +27,8 @@ class Swarm:
         self.failure: SeedResult | None = None
         """The first failed seed that is as the file expects, or else the first failed one."""
         self._workers = workers
-        self._pool = Pool(run_seed, workers=max(1, workers - 1))
+        # Workers start in the middle of the exhaustive search. A fork would inherit its patches and hold its memory.
+        self._pool = Pool(run_seed, workers=max(1, workers - 1), can_fork=False)
         self._jobs = seed_jobs(experiment, self.sweep.options)
         self._waited_s = 0.0
 

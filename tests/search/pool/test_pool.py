@@ -7,7 +7,10 @@ or its worker exited. The functions are in jobs.py, where workers can import the
 import os
 import re
 import signal
+import subprocess
+import sys
 from itertools import count
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -88,14 +91,15 @@ def test_environment_sets_the_hash_seed():
 
 
 @pytest.mark.linux
-def test_workers_are_preloaded():
+@pytest.mark.parametrize("can_fork", [True, pytest.param(False, marks=pytest.mark.thorough)])
+def test_workers_are_preloaded(can_fork):
     """Preloading is faster, and an edit of the source cannot take effect between two seeds."""
     modules = [
         "chaosctl.runner.runtimes.simulation",
         "chaosctl.patterns.consensus.raft",
         "chaosctl.analysis.checks.consensus.paxos",
     ]
-    assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
+    assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1, can_fork=can_fork).run(modules))
 
 
 @pytest.mark.thorough
@@ -104,6 +108,41 @@ def test_time_limit_stops_a_hanging_job():
     results = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
     assert results
     assert jobs.HANGING_JOB not in results
+
+
+KILLED_PARENT = """
+import itertools, os, time
+from chaosctl.search.pool.local import Pool
+for _ in Pool(time.sleep, workers=2, {option}).run(itertools.cycle([0.01, 0.3])):
+    os.kill(os.getpid(), 9)
+"""
+
+
+@pytest.mark.linux
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize("option", ["can_fork=True", "can_fork=False", "environment={}"])
+def test_workers_of_a_killed_parent_end_without_a_trace(option):
+    with TemporaryDirectory() as folder:  # `tmp_path` may be too long for a socket.
+        parent = run_python("-c", KILLED_PARENT.format(option=option), TMPDIR=folder)
+        assert (parent.returncode, parent.stderr, os.listdir(folder)) == (-signal.SIGKILL, "", [])
+
+
+@pytest.mark.linux
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_search_imports_chaosctl_once():
+    sweep = run_python("-m", "chaosctl", "sweep", "paxos/one-accepts", "--seeds=1", PYTHONPROFILEIMPORTTIME="1")
+    assert sweep.returncode == 0
+    assert sweep.stderr.count(" chaosctl.support.errors\n") == 1
+
+
+def run_python(*arguments, **variables):
+    """Return when the process and all its workers have ended, because they share its stderr."""
+    command = [sys.executable, *arguments]
+    return subprocess.run(
+        command, env=os.environ | variables, capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False
+    )
 
 
 def is_alive(process: int) -> bool:
