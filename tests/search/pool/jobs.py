@@ -4,6 +4,8 @@ import os
 import signal
 import sys
 import time
+from pathlib import Path
+from unittest.mock import patch
 
 CRASHING_JOBS = (13, 77, 78)
 HANGING_JOB = 3
@@ -37,6 +39,19 @@ def fail(job: int) -> int:
 def slow_worker_pid(_job: int) -> int:
     time.sleep(0.005)  # Keeps the worker busy, so that a kill interrupts a job.
     return os.getpid()
+
+
+def hang_after_touching(file: Path) -> None:
+    file.touch()
+    signal.pause()
+
+
+def run_seed_impatiently(job):
+    from chaosctl.runner.runtimes import watchdog  # noqa: PLC0415 - the other jobs start faster without.
+    from chaosctl.search.seed_job import run_seed  # noqa: PLC0415 - likewise.
+
+    with patch.object(watchdog, "MAX_BUSY_S", 0.5):
+        return run_seed(job)
 
 
 def hash_of(job: str) -> int:

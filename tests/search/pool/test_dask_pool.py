@@ -7,17 +7,25 @@ import json
 import os
 import re
 import signal
+import subprocess
+import sys
+from contextlib import ExitStack
 
+import psutil
 import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.toml.dump import dump
+from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool.dask import DaskPool
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, run_seed
 from chaosctl.support.errors import BadInput
-from tests.conftest import text_of
+from tests.conftest import HANG_TIMEOUT_S, text_of
 from tests.search.pool import jobs
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.usefixtures("distributed")]
 
@@ -34,10 +42,10 @@ def address(distributed):
 @pytest.mark.conformance
 def test_killed_worker_loses_no_job(address):
     finished = []
-    for number, worker in DaskPool(jobs.slow_worker_pid, address).run(range(100)):
+    for number, child in DaskPool(jobs.slow_worker_pid, address).run(range(100)):
         finished.append(number)
         if len(finished) == 20:
-            os.kill(worker, signal.SIGKILL)
+            os.kill(psutil.Process(child).ppid(), signal.SIGKILL)
     assert sorted(finished) == list(range(100))
 
 
@@ -69,6 +77,84 @@ def test_explore_and_compare_use_the_cluster(address, command, key, tmp_path, mo
     remote = CliRunner().invoke(app, [*arguments, "--dask", address, "--results", str(tmp_path / "not resumed")])
     assert remote.exit_code == local.exit_code
     assert json.loads(remote.stdout)[key] == json.loads(local.stdout)[key]
+
+
+SPINNING_PATTERN = """
+from chaosctl import Message, Pattern, Role
+
+class Generate(Message):
+    pass
+
+class Spinner(Role):
+    async def on_generate(self, generate: Generate) -> None:
+        while True:
+            pass
+
+SPIN = Pattern(name="spin", summary="Spins.", roles={"a": Spinner}, workloads=("unique-ids",), checks=("unique-ids",))
+"""
+
+
+@pytest.mark.conformance
+@pytest.mark.timeout(HANG_TIMEOUT_S)
+def test_a_busy_loop_ends_only_its_run(address, tmp_path):
+    (tmp_path / "spin.py").write_text(SPINNING_PATTERN)
+    (tmp_path / "spin.toml").write_text('name = "spin"\nduration = "1s"\nsystem = { pattern = "spin.py", nodes = 1 }')
+    text = dump(load_file(tmp_path / "spin.toml", catalogue()))
+    seed_jobs = [SeedJob(text, seed) for seed in range(3)]  # More than there are workers.
+    results = dict(DaskPool(jobs.run_seed_impatiently, address).run(seed_jobs))
+    assert all("without yielding" in results[job].why for job in seed_jobs)
+
+
+@pytest.mark.conformance
+def test_a_crash_is_named_as_on_this_machine(address):
+    results = dict(DaskPool(jobs.square_or_crash, address).run([12, 13]))
+    assert results == {12: 144, 13: JobFailure("its worker exited with status 3")}
+
+
+@pytest.mark.conformance
+def test_a_hanging_job_ends_with_its_search(address, distributed, tmp_path):
+    def one_started_job():
+        yield tmp_path / "started"
+        wait_until((tmp_path / "started").exists)
+
+    assert not list(DaskPool(jobs.hang_after_touching, address).run(one_started_job(), seconds=0.1))
+    with distributed.Client(address) as client:
+        wait_until(lambda: not any(client.run(lambda dask_worker: dask_worker.state.executing_count).values()))
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("signal_name", ["SIGKILL", "SIGTERM"])
+def test_a_sweep_resumes_after_its_scheduler_is_lost(address, signal_name, tmp_path, monkeypatch):
+    sweep = ["sweep", "paxos/one-accepts", "--seeds=100", "--json", "--dask"]
+    scheduler_file = tmp_path / "scheduler.json"
+    options = [
+        "--host=127.0.0.1",
+        "--no-dashboard",
+        "--dashboard-address=127.0.0.1:0",
+        f"--scheduler-file={scheduler_file}",
+    ]
+    with ExitStack() as stack:
+
+        def start(*arguments, **streams):
+            process = stack.enter_context(subprocess.Popen([sys.executable, "-m", *arguments], text=True, **streams))
+            stack.callback(process.kill)
+            return process
+
+        scheduler = start("dask", "scheduler", "--port=0", *options)
+        start("dask", "worker", "--nthreads=1", "--no-nanny", f"--local-directory={tmp_path}", *options)
+        lost_address = json.loads(wait_until(lambda: scheduler_file.exists() and scheduler_file.read_text()))["address"]
+        command = start("chaosctl", *sweep, lost_address, stderr=subprocess.PIPE)
+        wait_until(lambda: list(tmp_path.glob("results/*/sweep/*.jsonl")))
+        scheduler.send_signal(signal.Signals[signal_name])
+        _, stderr = command.communicate(timeout=HANG_TIMEOUT_S)
+
+    assert command.returncode == 3
+    assert re.fullmatch(r"(sweep.*\n)*.*lost the scheduler.*\n", stderr), stderr
+    with monkeypatch.context() as patch:  # An attempt that comes too early loses nothing.
+        patch.setattr("chaosctl.search.pool.dask.CONNECT_TIMEOUT_S", 0.2)
+        assert isinstance(CliRunner().invoke(app, [*sweep, lost_address]).exception, BadInput)
+    resumed = json.loads(CliRunner().invoke(app, [*sweep, address]).stdout)
+    assert 0 < resumed["earlier"] < resumed["seeds"] == 100
 
 
 def test_scheduler_without_workers_is_bad_input(distributed, monkeypatch):
