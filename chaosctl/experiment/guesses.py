@@ -128,6 +128,8 @@ def _correct_pattern(system: TomlTable, catalogue: Catalogue, diagnostics: Diagn
             hint += " and " + diagnostics.nested_assignment(("system", "options"), f'{option} = "{choice}"')
             system["options"] = options | {option: choice}
         diagnostics.add_corrected(("system", "pattern"), f"{problem} {hint}.")
+        if option not in (*system, *options):
+            diagnostics.assume(("system", "options"), option)
         system["pattern"] = name
     elif meant := nearest_name(word, catalogue.patterns):
         diagnostics.add_corrected(
@@ -160,6 +162,7 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
             elif table is not roles:
                 hint += " in [system.roles]"
             diagnostics.add_corrected((*path, key), f'unknown key "{key}". Write {hint}.', at_key=True)
+            diagnostics.written_by_path["system", "roles", role] = (*path, key)
             roles[role] = table.pop(key)
             system["roles"] = roles
 
@@ -193,6 +196,7 @@ def correct_safeguards(system: TomlTable, pattern: Pattern, diagnostics: Diagnos
                 place = "" if table is system else " in [system]"
                 hint = f'A bug is a broken variant. Write broken = "{variant}"{place}, and remove {key}.'
                 system["broken"] = variant
+                diagnostics.written_by_path["system", "broken"] = (*path, key)
             diagnostics.add_corrected((*path, key), f'unknown key "{key}". {hint}', at_key=True)
             del table[key]
 
@@ -231,7 +235,7 @@ def _correct_kind(faults: list[Any], number: int, diagnostics: Diagnostics) -> N
         if length := _length_until(faults[earlier], fault, ENDING_KINDS.get(word)):
             hint = f'Write duration = "{length}" in faults[{earlier}], and remove this fault.'
             diagnostics.add_corrected(path, f"{problem} {hint}")
-            faults[earlier]["duration"] = length
+            diagnostics.assume(("faults",), number)
             fault.clear()
             fault |= {"kind": "crash", "target": "all"}  # Any valid fault, so that later ones keep their place.
             return
@@ -248,6 +252,7 @@ def _correct_kind(faults: list[Any], number: int, diagnostics: Diagnostics) -> N
             if fault.pop(target_key, None) is not None:
                 removal = f", in place of your `{target_key}`"
         diagnostics.add_corrected(path, f"{problem} {_write(keys)}{removal}.")
+        diagnostics.assume(("faults", number), *keys)
         fault |= keys
 
 
@@ -255,7 +260,7 @@ def _length_until(fault: object, ending: TomlTable, kind: str | None) -> str:
     """Return the duration of a fault if it is of this kind and the step `ending` is meant to end it, or else ""."""
     if kind is None or not isinstance(fault, dict) or _value_of(fault, "duration") or _value_of(ending, "duration"):
         return ""
-    if not nearest_name(str(_value_of(fault, "kind")), [kind]):
+    if "restart_after" in fault or not nearest_name(str(_value_of(fault, "kind")), [kind]):
         return ""
     if _value_of(ending, "target") not in (None, _value_of(fault, "target")):
         return ""

@@ -169,7 +169,7 @@ def test_errors_beyond_the_limit_are_only_counted(catalogue):
         pytest.param(
             "saga", {"accounts": 4}, {"options": {"accounts": 5}}, "workload.options.accounts", id="too few accounts"
         ),
-        pytest.param("saga", {"customers": 2}, {"kind": "order"}, "system.options.items", id="orders without items"),
+        pytest.param("saga", {"customers": 2}, {"kind": "order"}, "system.options", id="orders without items"),
     ],
 )
 def test_unworkable_options_are_rejected(pattern, options, workload, path):

@@ -35,6 +35,10 @@ class Diagnostics:
         """Where the file has each table that the loader has moved, by its new path."""
         self.inherited_places: dict[KeyPath, Diagnostic] = {}
         """The results of `place_of` in the file that this one names as its `application`."""
+        self.default_paths: set[KeyPath] = set()
+        """The keys that the loader has filled in with the defaults of the subject."""
+        self._assumed_paths: set[KeyPath] = set()
+        self._hidden_count = 0
         self._errors: list[Diagnostic] = []
         self._path_by_index: dict[int, KeyPath] = {}
         """The path of each error that has one, by its index in `_errors`."""
@@ -44,7 +48,7 @@ class Diagnostics:
         """The tables and lists that contain those paths, such as ("faults", 0) and ("faults",)."""
 
     def __len__(self) -> int:
-        return len(self._errors)
+        return len(self._errors) + self._hidden_count
 
     def add(self, path: KeyPath, message: str, *, at_key: bool = False) -> None:
         """Report an error at the value of `path`, or with `at_key` at its key.
@@ -58,8 +62,21 @@ class Diagnostics:
 
     def add_corrected(self, path: KeyPath, message: str, *, at_key: bool = False) -> None:
         """Report an error that the caller corrects as its message says. It then hides nothing from later checks."""
+        if self._assumed_paths.intersection(_prefixes(path)):
+            self._hidden_count += 1
+            return
         self._path_by_index[len(self._errors)] = path
         self._errors.append(self._diagnostic_at_path(path, message, at_key=at_key))
+
+    def assume(self, table: KeyPath, *keys: str | int) -> None:
+        """Hide further errors at these keys, because a correction has set them, and the user's file lacks them."""
+        assert self._errors, "the correction is reported, so the file stays invalid"
+        self._assumed_paths.update((*table, key) for key in keys)
+
+    def is_written(self, path: KeyPath) -> bool:
+        """Return whether the file or `--set` gives this key."""
+        path = self.as_written(path)
+        return path in self.positions.keys or path in self.positions.values or self._override_of(path) is not None
 
     def add_note(self, table: KeyPath, note: str) -> None:
         """Add a line below the last error within a table, if it has any."""
@@ -111,7 +128,9 @@ class Diagnostics:
         raise BadInput(diagnostics)
 
     def _diagnostic_at_path(self, path: KeyPath, message: str, *, at_key: bool) -> Diagnostic:
-        path = self.as_written(path)
+        if message and path in self.default_paths and not self.is_written(path):
+            path, message = self._at_table_of_default(path, message)
+        path = self._without_expansion(self.as_written(path))
         override = self._override_of(path)
         if override is not None:
             return diagnostic_without_line(f"--set {override}", message, path)
@@ -119,6 +138,24 @@ class Diagnostics:
         if span is None:
             return diagnostic_without_line(self.file, message, path)
         return self._diagnostic_at_span(span, path_text(path), message)
+
+    def _at_table_of_default(self, path: KeyPath, message: str) -> tuple[KeyPath, str]:
+        """Move the error of a default to the closest table that the user has written."""
+        table = next(filter(self.is_written, _prefixes(path)), ())
+        key = ".".join(part for part in path[len(table) :] if isinstance(part, str))
+        if not key:  # The loader has only turned a count into a list.
+            return table, message
+        return table, f"the default of `{key}` does not fit: {message}"
+
+    def _without_expansion(self, path: KeyPath) -> KeyPath:
+        """Cut a path at a string of the file, such as "downtime < 1s", which the loader has turned into a table."""
+        if self._override_of(path) is not None:
+            return path
+        for prefix in _prefixes(path):
+            span = self.positions.values.get(prefix)
+            if span and self.lines[span.line - 1].startswith(('"', "'"), span.column - 1):
+                return prefix
+        return path
 
     def _closest_span(self, path: KeyPath, *, at_key: bool) -> Span | None:
         """Return where the file has this path, or else its closest ancestor."""
