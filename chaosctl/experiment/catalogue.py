@@ -11,7 +11,8 @@ from itertools import chain
 from typing import Any, Protocol
 
 from chaosctl.experiment.fault_table import FaultTable
-from chaosctl.experiment.model import Threshold
+from chaosctl.experiment.model import Experiment, Threshold
+from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.node.pattern import Pattern
 from chaosctl.support.user_code import UserCode
 
@@ -68,6 +69,9 @@ class Catalogue:
     """Returns the values that the `type` of a threshold may have for a metric."""
     workload_keys_behind: Callable[[Threshold], Collection[str]] = lambda _threshold: ()
     """Returns the keys of `[workload]` whose value decides how hard a threshold is to meet."""
+
+    check_plan: Callable[[Experiment, Diagnostics], None] = lambda _experiment, _diagnostics: None
+    """Reports what only the runner can tell about a valid experiment, such as a grace period of years."""
 
     activate_code: Callable[[UserCode], None] = UserCode.activate
     """Makes the user's files available to the functions above. It may refuse them with BadInput."""

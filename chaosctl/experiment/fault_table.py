@@ -132,6 +132,10 @@ class Contradiction(NamedTuple):
     problem: str
 
 
+MAX_OCCURRENCES = 10_000
+"""Maximum number of repetitions of one fault in a run."""
+
+
 class FaultTable(TableModel):
     """The keys of every fault. Each kind has keys of its own.
 
@@ -160,7 +164,7 @@ class FaultTable(TableModel):
     """Repeats the fault at this interval."""
     duration: DurationRange | None = None
     """How long the fault lasts. Default: until the experiment's `duration` is over."""
-    count: int | None = Field(None, ge=1)
+    count: int | None = Field(None, ge=1, le=MAX_OCCURRENCES)
     """How often the fault happens at most. This needs `every` or `when`. Default: once, or with `every` until the
     end."""
     after: str | None = None

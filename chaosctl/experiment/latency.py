@@ -48,6 +48,10 @@ def sampler(latency: Latency) -> Sampler:
 
 def typical_s(latency: Latency) -> float:
     """Return the distribution's mean, but at least MIN_LATENCY_S."""
+    return max(mean_s(latency), MIN_LATENCY_S)
+
+
+def mean_s(latency: Latency) -> float:
     match latency:
         case Constant(mean=mean) | Exponential(mean=mean):
             pass
@@ -57,7 +61,7 @@ def typical_s(latency: Latency) -> float:
             mean = median * exp(sigma**2 / 2)
         case _:
             raise ValueError(f"unknown distribution {latency.distribution!r}")
-    return max(mean, MIN_LATENCY_S)
+    return mean
 
 
 # These are module-level functions and not closures, so that samplers can be pickled.

@@ -30,6 +30,8 @@ SECONDS_PER_UNIT = {
 }
 """Seconds per unit. Decimal arithmetic makes "100ms" and "0.1s" the same float."""
 
+MIN_DURATION_S = 1e-9
+
 MAX_DURATION_S = 1000 * 3600.0
 """Keeps times in nanoseconds well within 64 bits."""
 
@@ -69,6 +71,8 @@ def parse_duration(value: object) -> float:
     seconds = float(Decimal(amount) * SECONDS_PER_UNIT[unit])
     if seconds > MAX_DURATION_S:
         raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {short_toml_text(value)}.")
+    if Decimal(amount) and seconds < MIN_DURATION_S:
+        raise ValueError(f"{short_toml_text(value)} is below the limit of 1ns, which is the resolution of clocks.")
     return seconds
 
 

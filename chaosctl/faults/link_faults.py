@@ -613,7 +613,7 @@ class Bandwidth(LinkFault):
     example = 'bytes_per_second = 10000, at = "1s", duration = "1s"'
 
     kind: Literal["bandwidth"] = "bandwidth"
-    bytes_per_second: int = Field(ge=1)
+    bytes_per_second: int = Field(ge=1, le=10**12)
     """How many bytes each link can carry per second."""
 
     def impose(self, effect: Effect) -> None:

@@ -3,11 +3,13 @@
 import json
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 import typer
 from typer.testing import CliRunner
 
+from chaosctl.cli.app import app as chaosctl_app
 from chaosctl.cli.validate import validate
 from chaosctl.support.errors import ExitCode
 
@@ -109,8 +111,45 @@ from chaosctl.experiment.load import load_file
 load_file("good.toml", catalogue())
 from chaosctl.patterns import PATTERNS
 others = {place.partition(":")[0] for name, place in PATTERNS.items() if name not in ("raft", "raft-election")}
-print([name for name in sys.modules if name.partition(".")[0] in ("trio", "rich", "typer")])
+print([name for name in sys.modules if name.partition(".")[0] in ("rich", "typer")])
 print(sorted(others & sys.modules.keys()))
 """
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert result.stdout.split() == ["[]", "[]"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'system.pattern = "tcc"\nworkload.script = [{ at = "1s", node = "n1", f = "transfer", value = {} }]',
+        pytest.param(
+            'duration = "1s"\nsystem.command = ["python3", "missing.py"]\nworkload.kind = "echo"',
+            marks=pytest.mark.skipif(sys.platform == "win32", reason="real processes need Unix"),
+        ),
+    ],
+)
+def test_validate_rejects_what_run_rejects(text):
+    Path("bad.toml").write_text(text)
+    run = CliRunner().invoke(chaosctl_app, ["run", "bad.toml"])
+    validation = CliRunner().invoke(chaosctl_app, ["validate", "bad.toml"])
+    assert validation.exit_code == ExitCode.BAD_INPUT
+    assert str(run.exception) in validation.stderr
+
+
+def test_file_stays_valid_on_a_machine_without_its_program():
+    Path("good.toml").write_text(
+        '[system.service]\nstart = ["not-installed", "{listen:80}"]\nready = "http://{listen:80}/"\n'
+        'operations.read = { get = "/{key}" }\noperations.write = { put = "/{key}", body = "{value}" }'
+    )
+    result = CliRunner().invoke(chaosctl_app, ["validate", "good.toml"])
+    assert result.exit_code == ExitCode.PASSED
+    assert "This machine cannot run it" in result.stderr
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.parametrize("arguments", [["validate", "missing.toml"], ["--no-such-option"]])
+def test_bad_input_exits_with_2_even_if_stderr_cannot_be_written(arguments):
+    with Path(__file__).open("rb") as read_only:
+        result = subprocess.run([sys.executable, "-m", "chaosctl", *arguments], stderr=read_only, check=False)
+    assert result.returncode == ExitCode.BAD_INPUT

@@ -18,7 +18,7 @@ from typing import ClassVar, Literal, Self
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.applications.experiment.faults import HoldOneMessage, ResetAll
-from chaosctl.experiment.fault_table import When
+from chaosctl.experiment.fault_table import MAX_OCCURRENCES, When
 from chaosctl.experiment.table import TableModel, TableWithKinds
 from chaosctl.experiment.values import DurationRange, Range
 from chaosctl.faults.fault import Fault
@@ -78,7 +78,7 @@ class TrialTable(TableWithKinds):
     """What happens to the request."""
     request: str
     """The request to send: an operation, or a request of the scenario by its name in reports."""
-    count: int = Field(1, ge=1)
+    count: int = Field(1, ge=1, le=MAX_OCCURRENCES)
     """How often chaosctl runs the trial at most. It stops as soon as the trial goes wrong."""
 
     @classmethod
@@ -161,7 +161,7 @@ class ResetTrial(TrialAtMessage):
     """
 
     kind: Literal["reset"] = "reset"
-    burst: int | None = Field(None, ge=2)
+    burst: int | None = Field(None, ge=2, le=MAX_OCCURRENCES)
     """Sends the request again and again, until this many such messages have met a reset. A pool that leaks one
     connection per error then runs empty. chaosctl checks only that the application recovers, and not its data."""
 

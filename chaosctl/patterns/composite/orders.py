@@ -31,7 +31,17 @@ from msgspec.structs import replace
 from chaosctl.node.backoff import Backoff
 from chaosctl.node.event import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import CRASH_RECOVERY, AlwaysResponding, Interval, Options, Pattern, Retry, Timeout
+from chaosctl.node.pattern import (
+    CRASH_RECOVERY,
+    MAX_COUNT,
+    AlwaysResponding,
+    Amount,
+    Interval,
+    Options,
+    Pattern,
+    Retry,
+    Timeout,
+)
 from chaosctl.node.role import Role
 from chaosctl.node.scheduler import Lock
 
@@ -606,9 +616,9 @@ class Storefront(Role["OrdersOptions"]):
 class OrdersOptions(Options, frozen=True):
     """The items of the shop, and how old its data may be."""
 
-    items: Annotated[int, msgspec.Meta(ge=1)] = 5
+    items: Annotated[int, msgspec.Meta(ge=1, le=MAX_COUNT)] = 5
     """Number of items."""
-    units: int = 60
+    units: Amount = 60
     """Units of each item, in all stocks together."""
     refresh: Interval = 0.05
     """How often a storefront gets new data from the stocks and the other storefronts."""

@@ -21,7 +21,9 @@ Aguilera, "On the Quality of Service of Failure Detectors" (2002), figure 6, for
 import math
 from collections import deque
 from statistics import NormalDist, fmean
-from typing import ClassVar, Literal, Protocol
+from typing import Annotated, ClassVar, Literal, Protocol
+
+from msgspec import Meta
 
 from chaosctl.node.event import Event
 from chaosctl.node.pattern import Interval, Mode, Options, Timeout
@@ -60,7 +62,7 @@ class NfdOptions(DetectorOptions, frozen=True):
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":
     expects each heartbeat at its own time, and needs synchronised clocks.
     """
-    phi: float = PHI_THRESHOLD
+    phi: Annotated[float, Meta(ge=0.5, le=100)] = PHI_THRESHOLD
     """With "phi-accrual": suspicion threshold. A higher one means fewer false positives, but later detection."""
     shift: Timeout = 0.1
     """With "nfd-s": how late a heartbeat may be."""

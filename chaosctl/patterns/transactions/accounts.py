@@ -17,10 +17,12 @@ commit, TCC, sagas, the outbox and message transactions differ in how they apply
 
 from collections import ChainMap
 from collections.abc import Sequence
-from typing import Any, ClassVar
+from typing import Annotated, Any, ClassVar
+
+from msgspec import Meta
 
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import DatabaseOptions, Mode
+from chaosctl.node.pattern import MAX_COUNT, Amount, DatabaseOptions, Mode
 from chaosctl.node.role import Database, Role, Transaction
 from chaosctl.node.shapes import Table
 from chaosctl.patterns.transactions.events import BranchCommitted, Effects, Prepared
@@ -95,15 +97,15 @@ class AccountOptions(DatabaseOptions, frozen=True):
 
     only_in: ClassVar = {"units": Mode("items")}
 
-    accounts: int = 10
+    accounts: Annotated[int, Meta(ge=0, le=MAX_COUNT)] = 10
     """Number of accounts a0, a1, ..., spread over the nodes that store them."""
-    balance: int = 100
+    balance: Amount = 100
     """Initial balance of each account and each customer."""
-    items: int = 0
+    items: Annotated[int, Meta(ge=0, le=MAX_COUNT)] = 0
     """For orders: number of items i0, i1, ... in the shop."""
-    units: int = 20
+    units: Amount = 20
     """For orders: units of each item."""
-    customers: int = 0
+    customers: Annotated[int, Meta(ge=0, le=MAX_COUNT)] = 0
     """For orders: number of customers c0, c1, ..."""
 
     def opening_balances(self) -> Effects:

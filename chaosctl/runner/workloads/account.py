@@ -17,6 +17,7 @@ from itertools import count
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.node.pattern import Amount
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REFUSAL,
     Body,
@@ -46,7 +47,7 @@ class AccountOptions(WorkloadOptions, frozen=True):
     """Fraction of deposits."""
     reads: Share = 0.1
     """Fraction of requests for the balance."""
-    opening: int | None = None
+    opening: Amount | None = None
     """Opening balance of your own nodes. A pattern has it in `system.options`."""
 
     def shares(self) -> dict[str, float]:

@@ -22,6 +22,7 @@ from typing import Annotated, Any, ClassVar
 
 import msgspec
 
+from chaosctl.node.pattern import MAX_COUNT, Amount
 from chaosctl.runner.workloads.workload import (
     BUSINESS_REFUSAL,
     Body,
@@ -90,7 +91,7 @@ class BankOptions(WorkloadOptions, frozen=True):
     set_by_pattern = ("balance",)
     needed_handlers: ClassVar = {"guaranteed": "on_guaranteed_transfer"}
 
-    accounts: Annotated[int, msgspec.Meta(ge=2)] = 10
+    accounts: Annotated[int, msgspec.Meta(ge=2, le=MAX_COUNT)] = 10
     """Number of accounts. Default: as many as the pattern has."""
     hot: Share = 0.0
     """Fraction of transfers that contend for the same two accounts, a0 and a1."""
@@ -98,7 +99,7 @@ class BankOptions(WorkloadOptions, frozen=True):
     """Fraction of operations that read the balances (`audit`)."""
     guaranteed: Share = 0.0
     """Fraction of transfers that a third account must also be able to pay. Only for `two-phase-commit`."""
-    balance: int | None = None
+    balance: Amount | None = None
     """Initial balance of each account of your own nodes. Without it, clients first audit every node."""
 
     def shares(self) -> dict[str, float]:

@@ -123,7 +123,7 @@ def test_dump_includes_overrides(catalogue):
     assert 'heartbeat = "80ms"' in dump(experiment)
 
 
-@given(seconds=st.floats(0, MAX_DURATION_S, allow_subnormal=False))
+@given(seconds=st.just(0.0) | st.floats(1e-9, MAX_DURATION_S))
 def test_duration_round_trips(seconds):
     assert parse_duration(duration_text(seconds)) == seconds
 
