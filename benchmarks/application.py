@@ -25,11 +25,11 @@ from statistics import median
 import msgspec
 
 from benchmarks.rows import Row, Size
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.events import TrialEnded
 from chaosctl.applications.records.exploration import ApplicationExploration
 from chaosctl.applications.search import instance
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.process_tree import descendants

@@ -15,7 +15,7 @@ from statistics import mean, median
 
 from benchmarks.rows import Row, Size, near
 from benchmarks.simulating import simulate
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.recording import Recording
 
 EXPERIMENT = """
 name = "election-timeout"

@@ -27,8 +27,8 @@ from statistics import fmean
 
 from benchmarks.rows import Row, Size
 from benchmarks.simulating import simulate
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.patterns import PATTERNS
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.html import page
 
 EXPERIMENT = """

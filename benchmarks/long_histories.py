@@ -13,10 +13,10 @@ from random import Random
 from msgspec.structs import replace
 
 from benchmarks.rows import Row, Size
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.formats import imported_run_info
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import Operation
 from tests.analysis.checks import txn_stores
 
 CLIENTS = 20

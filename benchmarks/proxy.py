@@ -22,12 +22,12 @@ import msgspec
 import trio
 
 from benchmarks.rows import Row, Size
-from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Network
+from chaosctl.recording.files.recorder import Recorder
+from chaosctl.runner.journaling.clock import RunClock
+from chaosctl.runner.journaling.journal import Journal
 from chaosctl.runner.planning import load_plan
-from chaosctl.runner.recording.clock import RunClock
-from chaosctl.runner.recording.journal import Journal
 from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.services.experiment.application_model import require_application
 from chaosctl.services.linux.addresses import Address

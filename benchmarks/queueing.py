@@ -12,7 +12,7 @@ from statistics import fmean
 
 from benchmarks.rows import Row, Size, near
 from benchmarks.simulating import simulate
-from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.recording.calls import workload_calls
 from chaosctl.support.units import NS_PER_MS
 
 SERVICE_MS = 10

@@ -5,9 +5,6 @@ from chaosctl.analysis.checks.needs import MessageLog as MessageLog
 from chaosctl.analysis.checks.needs import Reported as Reported
 from chaosctl.analysis.checks.needs import Sent as Sent
 from chaosctl.analysis.checks.needs import Succeeded as Succeeded
-from chaosctl.analysis.history.files.measurements import MeasuredValue as MeasuredValue
-from chaosctl.analysis.history.recording import Recording as Recording
-from chaosctl.analysis.history.records import Operation as Operation
 from chaosctl.analysis.metrics.metric import Observed as Observed
 from chaosctl.analysis.verdict.result import Anomaly as Anomaly
 from chaosctl.analysis.verdict.result import CheckResult as CheckResult
@@ -51,6 +48,9 @@ from chaosctl.node.shapes import Countdown as Countdown
 from chaosctl.node.shapes import Log as Log
 from chaosctl.node.shapes import Table as Table
 from chaosctl.node.shapes import Value as Value
+from chaosctl.recording.files.measurements import MeasuredValue as MeasuredValue
+from chaosctl.recording.recording import Recording as Recording
+from chaosctl.recording.records import Operation as Operation
 from chaosctl.runner.workloads.workload import Invocation as Invocation
 from chaosctl.runner.workloads.workload import Outcome as Outcome
 from chaosctl.runner.workloads.workload import Workload as Workload

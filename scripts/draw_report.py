@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from chaosctl.analysis.history.files.run_lookup import find_runs
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.experiment import library
+from chaosctl.recording.files.run_lookup import find_runs
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.html import page
 from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.planning import load_plan

@@ -16,12 +16,12 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.wording.fault_text import describe_fault
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan

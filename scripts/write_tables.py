@@ -27,7 +27,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
-from chaosctl.analysis.history.files.search_documents import label_text
+from chaosctl.recording.files.search_documents import label_text
 from chaosctl.reports.wording.formatting import format_metric, with_uncertainty
 
 ROOT = Path(__file__).parents[1]

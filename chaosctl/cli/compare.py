@@ -20,9 +20,6 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import write_json
-from chaosctl.analysis.history.files.origin import Origin, write_origin
-from chaosctl.analysis.history.files.search_documents import CompareDocument, TriedValue, label_text
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.options import AsCsv, Dask, Experiments, FirstSeed, Overrides, Results
 from chaosctl.cli.output import (
@@ -43,6 +40,9 @@ from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
+from chaosctl.recording.files.folder import write_json
+from chaosctl.recording.files.origin import Origin, write_origin
+from chaosctl.recording.files.search_documents import CompareDocument, TriedValue, label_text
 from chaosctl.reports.ci import github, tidy_csv
 from chaosctl.reports.searches import compare_answer, compare_text, range_text
 from chaosctl.reports.wording.commands import run_command

@@ -5,9 +5,9 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.cli.options import RecordedResults
 from chaosctl.cli.output import print_json, print_text, stdout_symbols, terminal_width
+from chaosctl.recording.files.run_lookup import find_runs
 from chaosctl.search.replay import Replay
 from chaosctl.search.replay import replay as replay_run
 from chaosctl.support.errors import ExitCode

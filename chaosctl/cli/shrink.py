@@ -9,10 +9,6 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.analysis.history.files.folder import EXPERIMENT_FILE, RUN_FILE
-from chaosctl.analysis.history.files.run_lookup import find_runs
-from chaosctl.analysis.history.files.search_documents import ShrinkDocument
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.output import print_json, print_text
 from chaosctl.cli.progress import searching
@@ -20,6 +16,10 @@ from chaosctl.cli.report import print_run
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.recording.files.folder import EXPERIMENT_FILE, RUN_FILE
+from chaosctl.recording.files.run_lookup import find_runs
+from chaosctl.recording.files.search_documents import ShrinkDocument
+from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of

@@ -13,14 +13,14 @@ from typing import Annotated, Any
 
 import typer
 
-from chaosctl.analysis.history.files.origin import Origin
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.options import Results, parse_seconds
 from chaosctl.cli.report import print_run
 from chaosctl.cli.run import recorded_command
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text
+from chaosctl.recording.files.origin import Origin
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of

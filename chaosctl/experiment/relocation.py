@@ -10,7 +10,7 @@ So the file also notes which of its values are paths in the checkout:
 If that folder does not exist, the loader moves these paths into the current checkout. We list them because a prefix
 proves nothing: in the checkout /app, the value "/app/health" may be the path of a URL.
 
-This grants no trust. A Python file is checked at its new path like any other (runner/recording/trust.py).
+This grants no trust. A Python file is checked at its new path like any other (runner/journaling/trust.py).
 """
 
 import os

@@ -11,13 +11,13 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.files.findings import Damage
-from chaosctl.analysis.history.files.recorder import Rows
-from chaosctl.analysis.history.recording import RunInfo
 from chaosctl.node.challenge import TablesByName
 from chaosctl.play.data import NodeSnapshot
 from chaosctl.play.game import Game
 from chaosctl.play.moves import MoveRefused, PlayerCommand
+from chaosctl.recording.files.findings import Damage
+from chaosctl.recording.files.recorder import Rows
+from chaosctl.recording.recording import RunInfo
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_S
 

@@ -10,14 +10,14 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.files.recorder import Rows
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.history.transactions import branches_of
 from chaosctl.node.event import LEADER_CONFIRMED, LEADER_SILENT, LOG_ENTRY
 from chaosctl.node.messages import RUNNER
 from chaosctl.play.items import Item, plain_item
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.files.recorder import Rows
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import EventRow
 from chaosctl.reports.html.states import CellChange, Cells, transaction_of
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Any, NamedTuple
 
-from chaosctl.analysis.history.recording import RunInfo
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.experiment.values import TomlTable, duration_text
 from chaosctl.faults.wording import is_or_are, name_nodes
 from chaosctl.play.moves import Action, MoveRefused, PlayerCommand, PlayerFault
+from chaosctl.recording.recording import RunInfo
+from chaosctl.recording.records import MessageRow
 from chaosctl.runner.plan import Plan
 from chaosctl.services.experiment.model import ServiceSystem
 from chaosctl.support.text import safe_name

@@ -15,17 +15,17 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.analysis.history.files import folder as layout
-from chaosctl.analysis.history.files.digests import writing
-from chaosctl.analysis.history.files.log_files import GrowingLog, read_rows
-from chaosctl.analysis.history.files.stored_run import read_run
-from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.faults.row import FaultRow
 from chaosctl.play.driver import Begun, ChangeFaults, FinishGame, GameJob
 from chaosctl.play.engine import Engine, PlaybackControl
 from chaosctl.play.game import Game
 from chaosctl.play.moves import Move, MoveRefused, PlayerCommand
+from chaosctl.recording.files import folder as layout
+from chaosctl.recording.files.digests import writing
+from chaosctl.recording.files.log_files import GrowingLog, read_rows
+from chaosctl.recording.files.stored_run import read_run
+from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.runner.result import Failed
 from chaosctl.search.recorded import judge_again
 from chaosctl.services.linux.programs import python_command

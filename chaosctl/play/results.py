@@ -12,16 +12,16 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
 from chaosctl.analysis.history.choices import first_choices
-from chaosctl.analysis.history.files.recorder import Rows
-from chaosctl.analysis.history.files.stored_run import StoredExperiment, StoredRun
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.node.challenge import CardLine, Played
 from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
+from chaosctl.recording.calls import Call, calls_of, workload_calls
+from chaosctl.recording.files.recorder import Rows
+from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.summary.summary import Summary, summary_of
 from chaosctl.reports.wording.formatting import format_measured, span_text

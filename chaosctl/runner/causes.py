@@ -10,18 +10,18 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from chaosctl.analysis.history.files.digests import writing
-from chaosctl.analysis.history.files.findings import ControlRun, Verdict, VerdictDocument
-from chaosctl.analysis.history.files.folder import CONTROLS_FILE, FAULTS_FILE, write_json
-from chaosctl.analysis.history.files.log_files import read_rows
-from chaosctl.analysis.history.files.stored_run import read_results
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics import measure
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.values import Range
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.files.digests import writing
+from chaosctl.recording.files.findings import ControlRun, Verdict, VerdictDocument
+from chaosctl.recording.files.folder import CONTROLS_FILE, FAULTS_FILE, write_json
+from chaosctl.recording.files.log_files import read_rows
+from chaosctl.recording.files.stored_run import read_results
+from chaosctl.recording.recording import Recording
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import simulate_once
 from chaosctl.support import progress

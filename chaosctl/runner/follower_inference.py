@@ -7,7 +7,7 @@ that error. This system has recovered, although one route still fails. If both h
 
 from collections import defaultdict
 
-from chaosctl.analysis.history.records import Operation
+from chaosctl.recording.records import Operation
 from chaosctl.runner.routes import MustServe, Route, RouteState, states_by_node
 
 

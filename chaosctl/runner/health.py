@@ -21,8 +21,8 @@ from collections.abc import Callable, Iterator
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import OutageSymptom, UnavailableOperation
-from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
+from chaosctl.recording.event_types.runner import OutageSymptom, UnavailableOperation
+from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 from chaosctl.runner.follower_inference import FollowerInference
 from chaosctl.runner.routes import MustServe, Route, RouteState, states_by_node
 from chaosctl.runner.workloads.workload import Invocation, Key, Workload

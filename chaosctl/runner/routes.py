@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
+from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 
 
 class Route(NamedTuple):

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from itertools import zip_longest
 from typing import Any
 
-from chaosctl.analysis.history.files.search_documents import BaselineEdit
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.values import TomlTable, duration_text, toml_text
+from chaosctl.recording.files.search_documents import BaselineEdit
 from chaosctl.runner.plan import Plan
 from chaosctl.support.masking import mask
 from chaosctl.support.user_code import UserCode

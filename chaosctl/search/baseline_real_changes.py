@@ -20,7 +20,7 @@ from statistics import median
 from msgspec.structs import replace
 
 from chaosctl.analysis import metrics
-from chaosctl.analysis.history.files.search_documents import BaselineChange, BaselineComparison, Sensitivity
+from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison, Sensitivity
 from chaosctl.search.baseline_real import DIGITS, RUN_COUNT, BaselineRun, ClientLoss, LossKey
 from chaosctl.search.statistics import failure_rate_interval, rank_sum_p_value
 

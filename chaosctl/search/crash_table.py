@@ -9,8 +9,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import branches_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.suggestions import join_names
@@ -18,6 +16,8 @@ from chaosctl.experiment.values import toml_assignments
 from chaosctl.node.event import Event
 from chaosctl.node.walkthrough import CrashStep, Walkthrough
 from chaosctl.node.wire import tag_of
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import record_in_memory

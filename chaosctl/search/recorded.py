@@ -15,21 +15,21 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.analysis.history.files.digests import unlist, writing
-from chaosctl.analysis.history.files.folder import (
+from chaosctl.analysis.metrics import measure_all
+from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.model import Experiment
+from chaosctl.recording.files.digests import unlist, writing
+from chaosctl.recording.files.folder import (
     CONTROLS_FILE,
     EXPERIMENT_FILE,
     METRICS_FILE,
     VERDICT_FILE,
     write_json,
 )
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_run, require_intact
-from chaosctl.analysis.metrics import measure_all
-from chaosctl.analysis.verdict.decide import judge
-from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import Experiment
+from chaosctl.recording.files.stored_run import StoredRun, read_run, require_intact
 from chaosctl.runner.catalogue import catalogue
-from chaosctl.runner.recording.trust import untrusted_files
+from chaosctl.runner.journaling.trust import untrusted_files
 from chaosctl.runner.subjects import subject_of
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import shell_argument

@@ -22,7 +22,8 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any, TextIO
 
-from chaosctl.analysis.history.files.folder import (
+from chaosctl.node import seeds
+from chaosctl.recording.files.folder import (
     EVENTS_FILE,
     FAULTS_FILE,
     HISTORY_FILE,
@@ -30,9 +31,8 @@ from chaosctl.analysis.history.files.folder import (
     METRICS_FILE,
     RUN_FILE,
 )
-from chaosctl.analysis.history.files.log_files import read_lines
-from chaosctl.analysis.history.files.stored_run import read_run, read_steps
-from chaosctl.node import seeds
+from chaosctl.recording.files.log_files import read_lines
+from chaosctl.recording.files.stored_run import read_run, read_steps
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of

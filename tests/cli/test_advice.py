@@ -22,7 +22,7 @@ COMMAND_IN_TEXT = re.compile(rf"chaosctl ({'|'.join(COMMANDS)})\b")
 
 COMMAND_FILES = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry in COMMANDS.items()}
 PRINTED_BY = COMMAND_FILES | {
-    "analysis/history/files/origin.py": "run sweep explore compare",
+    "recording/files/origin.py": "run sweep explore compare",
     "analysis/importing/checking.py": "check",
     "analysis/importing/inference.py": "check",
     "analysis/importing/data_types.py": "check",

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files import folder as layout
+from chaosctl.recording.files import folder as layout
 from chaosctl.support.errors import BadInput, ExitCode
 from tests.cli.commands import chaosctl, stdout_of, write
 

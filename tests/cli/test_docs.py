@@ -15,11 +15,11 @@ import pytest
 from typer.main import get_command
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.play.game import Game
+from chaosctl.recording.files.search_documents import label_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import list_columns
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks

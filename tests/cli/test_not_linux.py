@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.analysis.history.files.folder import safe_join
+from chaosctl.recording.files.folder import safe_join
 from chaosctl.support.errors import BadInput, ExitCode
 from chaosctl.support.text import shell_argument
 from tests.cli.commands import run_chaosctl
@@ -61,7 +61,7 @@ def test_json_is_utf_8_in_another_code_page(chaosctl):
 
 @pytest.fixture
 def paths_of_windows(monkeypatch):
-    for module in ("support.text", "analysis.history.files.folder"):
+    for module in ("support.text", "recording.files.folder"):
         monkeypatch.setattr(f"chaosctl.{module}.sys", SimpleNamespace(platform="win32"))
 
 

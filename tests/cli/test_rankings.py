@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.recording.calls import workload_calls
 from chaosctl.support.units import NS_PER_MS
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
+from chaosctl.recording.files.folder import LAST_COMMAND_FILE
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runner.whole_program import Program, echo_experiment
 

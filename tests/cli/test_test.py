@@ -11,10 +11,10 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import WORKLOADS
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.support.errors import BadInput

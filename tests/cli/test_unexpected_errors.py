@@ -17,8 +17,8 @@ import trio
 
 from chaosctl import __main__ as entry_point
 from chaosctl import cli
-from chaosctl.analysis.history.files.folder import LOG_FILES
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.files.folder import LOG_FILES
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from tests.conftest import SHORT_PAXOS

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.search_documents import Step
-from chaosctl.analysis.history.files.stored_run import read_steps
+from chaosctl.recording.files.search_documents import Step
+from chaosctl.recording.files.stored_run import read_steps
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.verify.counterexample import write_run
 from chaosctl.search.verify.scope import BoundedSystem

@@ -5,10 +5,10 @@ import re
 import pytest
 import tomli
 
-from chaosctl.analysis.history.files.run_lookup import find_runs
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.recording.files.run_lookup import find_runs
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.errors import BadInput

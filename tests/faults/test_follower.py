@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
+from chaosctl.recording.files.stored_run import read_run
 from tests.conftest import plan_of
 
 EXPERIMENT = """

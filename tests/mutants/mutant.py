@@ -24,9 +24,9 @@ from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 
-from chaosctl.analysis.history.files.findings import VerdictDocument
 from chaosctl.node.pattern import Pattern
 from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.recording.files.findings import VerdictDocument
 from tests.conftest import EXPERIMENTS
 
 SCHEDULES = Path(__file__).parent / "schedules"

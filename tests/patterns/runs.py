@@ -8,7 +8,7 @@ The name of a point ends with `pre` for the moment before the step, or `post` fo
 import json
 from typing import Any
 
-from chaosctl.analysis.history.records import MessageRow
+from chaosctl.recording.records import MessageRow
 from tests.conftest import Run
 
 Table = dict[str, Any]

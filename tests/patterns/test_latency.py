@@ -9,8 +9,8 @@ from collections import defaultdict
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.patterns import PATTERNS, load_pattern
+from chaosctl.recording.calls import workload_calls
 from chaosctl.support.units import NS_PER_MS
 from tests.patterns.expectations import (
     AUTOMATIC_FAILOVER,

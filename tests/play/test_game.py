@@ -13,8 +13,6 @@ import msgspec
 import pytest
 
 from chaosctl import api
-from chaosctl.analysis.history.files.recorder import Rows
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.experiment.library import experiment_names
 from chaosctl.patterns import PATTERNS
 from chaosctl.play.data import tables_in
@@ -24,6 +22,8 @@ from chaosctl.play.moves import Action, MoveRefused, PlayerCommand
 from chaosctl.play.picture import Painter
 from chaosctl.play.remedies import plan_of_costs, remedies_of, with_remedy
 from chaosctl.play.simulated import GameSimulation, Simulated
+from chaosctl.recording.files.recorder import Rows
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.wording.formatting import span_text
 from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError

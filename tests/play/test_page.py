@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from chaosctl import api
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.patterns import load_pattern
+from chaosctl.recording.files.stored_run import read_run
 from tests.play.hints import HINTS
 from tests.play.player import EXAMPLES, Page, playing, wait_for
 

@@ -9,12 +9,12 @@ import pytest
 
 from chaosctl.analysis.checks import CLASSES, load_check
 from chaosctl.analysis.checks.check import anomaly_of
-from chaosctl.analysis.history.files import folder
-from chaosctl.analysis.history.files.recorder import Recorder
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_run
-from chaosctl.analysis.history.recording import flatten_info
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.cli.running import run_one
+from chaosctl.recording.files import folder
+from chaosctl.recording.files.recorder import Recorder
+from chaosctl.recording.files.stored_run import StoredRun, read_run
+from chaosctl.recording.recording import flatten_info
 from chaosctl.runner.causes import prove_causes
 from tests.conftest import plan_of, text_of
 from tests.logs import renew_digests

@@ -7,9 +7,9 @@ from unittest.mock import Mock
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.summary.summary import summary_of

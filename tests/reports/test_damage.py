@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.summary.incidents import data_comparison
 from chaosctl.reports.summary.summary import summary_of

@@ -13,8 +13,8 @@ from collections import Counter
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of

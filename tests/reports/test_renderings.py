@@ -11,8 +11,8 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.report import report
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.ci import document, junit, markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.terminal import full

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from chaosctl.analysis.history.records import Operation
+from chaosctl.recording.records import Operation
 from chaosctl.runner.health import Health
 from chaosctl.runner.prober import Prober
 from chaosctl.runner.routes import MustServe

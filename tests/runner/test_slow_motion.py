@@ -13,9 +13,9 @@ from chaosctl.analysis.verdict.decide import exit_code_for
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.cli import running
 from chaosctl.runner import slow_motion
+from chaosctl.runner.journaling.lateness import Lateness
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.planning import load_plans
-from chaosctl.runner.recording.lateness import Lateness
 from chaosctl.runner.run import run_on_processes
 from chaosctl.runner.runtimes import cpu_probe, delays
 from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay

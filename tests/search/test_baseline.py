@@ -13,10 +13,10 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.folder import LAST_COMMAND_FILE
-from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
+from chaosctl.recording.files.folder import LAST_COMMAND_FILE
+from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.reports.searches.baseline_text import render
 from chaosctl.reports.wording.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue

@@ -12,9 +12,9 @@ from random import Random
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.findings import CheckResult, Verdict, VerdictDocument
-from chaosctl.analysis.history.files.search_documents import BaselineComparison
 from chaosctl.cli.app import app
+from chaosctl.recording.files.findings import CheckResult, Verdict, VerdictDocument
+from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.runner.subjects.pattern import PatternSubject

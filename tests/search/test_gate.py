@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 from msgspec import structs
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.analysis.verdict import decide
 from chaosctl.cli.app import app
+from chaosctl.recording.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.baseline import gate_of
 from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from chaosctl.analysis.history.files.folder import EVENTS_FILE, MESSAGES_FILE, RUN_FILE
+from chaosctl.recording.files.folder import EVENTS_FILE, MESSAGES_FILE, RUN_FILE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.replay import replay
 from chaosctl.search.seed_job import SeedJob, record_seed

@@ -13,10 +13,10 @@ import psutil
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.event_types.runner import FileStepSeen
 from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
+from chaosctl.recording.event_types.runner import FileStepSeen
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.crash_points.chain import CLEAN_STOP, CrashChain, PlannedCrash, faults_of
 from chaosctl.services.crash_points.coverage import PointCoverage

@@ -11,13 +11,13 @@ import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.findings import Verdict
-from chaosctl.analysis.history.files.run_lookup import read_last_command
 from chaosctl.cli import explore as explore_module
 from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
 from chaosctl.faults.node_faults import Crash, Pause
+from chaosctl.recording.files.findings import Verdict
+from chaosctl.recording.files.run_lookup import read_last_command
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue

@@ -22,8 +22,8 @@ import msgspec
 
 from chaosctl.analysis.checks.needs import Need
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import Anomaly, CheckResult, untested
+from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from chaosctl.analysis.history.files.findings import CheckResult, CountedAnomaly, Damage
+from chaosctl.recording.files.findings import CheckResult, CountedAnomaly, Damage
 
 MISSING_WRITES: tuple[CountedAnomaly, ...] = ("lost-writes", "unreplicated-writes")
 """The counts of the acknowledged writes that a final read lacks."""
@@ -26,7 +26,7 @@ def at_least_one(
 def missing_at_end(acknowledged_ns: Iterable[int], noun: str) -> Damage:
     """Return the damage of the writes that were acknowledged at these times, and that a final read lacks.
 
-    It does not call them lost, because `history.visibility` decides whether they are only missing on a replica.
+    It does not call them lost, because `facts.visibility` decides whether they are only missing on a replica.
     """
     effect = "missing from a final read"
     return Damage.of_cases(acknowledged_ns, f"acknowledged {noun}", effect, counted_as=MISSING_WRITES)

@@ -11,12 +11,12 @@ from typing import Any, TypedDict, Unpack
 
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
 from chaosctl.analysis.checks.values import hashable, to_json
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.event_types import RecordedEvent
-from chaosctl.analysis.history.events import incarnation_of
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.registers import is_key_value_pair
 from chaosctl.analysis.verdict.result import Evidence
+from chaosctl.recording.calls import Call
+from chaosctl.recording.event_types import RecordedEvent
+from chaosctl.recording.events import incarnation_of
+from chaosctl.recording.records import Operation
 from chaosctl.support.text import shorten
 from chaosctl.support.units import NS_PER_S
 

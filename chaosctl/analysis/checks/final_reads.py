@@ -11,11 +11,11 @@ reads that began after the last update count as final.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.files.findings import Overdue
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
+from chaosctl.recording.calls import Call
+from chaosctl.recording.files.findings import Overdue
+from chaosctl.recording.recording import Recording
 
 
 def no_final_read() -> CheckResult:

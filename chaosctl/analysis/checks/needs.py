@@ -8,11 +8,11 @@ unknown, with the advice to run longer if that may help, and otherwise to remove
 
 from typing import Protocol
 
-from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.named_leaders import named_leaders
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_responses_clause
 from chaosctl.analysis.verdict.result import CheckResult, untested
+from chaosctl.recording.events import was_emitted
+from chaosctl.recording.recording import Recording
 
 
 class Need(Protocol):

@@ -10,12 +10,12 @@ A backlog drains for as long as the nodes keep completing such work:
 from itertools import pairwise
 from statistics import median
 
-from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.event_types.consensus import TaskAccepted, TaskFinished
-from chaosctl.analysis.history.event_types.transactions import Began, Committed
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.event_types.consensus import TaskAccepted, TaskFinished
+from chaosctl.recording.event_types.transactions import Began, Committed
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import to_ns
 
 MIN_QUEUED = 3

@@ -18,12 +18,12 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.event_types.transactions import Committed, Effects, TransactionEvent
-from chaosctl.analysis.history.events import events_of, group_by_node
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.transactions import branches_of, transactions_of, transfer_id_of
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.event_types.transactions import Committed, Effects, TransactionEvent
+from chaosctl.recording.events import events_of, group_by_node
+from chaosctl.recording.recording import Recording, cached_per_recording
 
 Legs = tuple[tuple[str, int], ...]
 """The (account, change) pairs of a transfer or an order, sorted by account.

@@ -5,12 +5,12 @@ No node knows that moment, so it is derived from the acceptors' events (L. Lampo
 
 from collections import defaultdict
 
-from chaosctl.analysis.history.calls import successful_calls
-from chaosctl.analysis.history.event_types.consensus import Accepted, Ballot
-from chaosctl.analysis.history.events import events_of, json_key
 from chaosctl.analysis.history.membership import is_certain_quorum
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.calls import successful_calls
+from chaosctl.recording.event_types.consensus import Accepted, Ballot
+from chaosctl.recording.events import events_of, json_key
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 SINGLE_DECREE_WORKLOAD = "consensus"

@@ -10,8 +10,8 @@ from math import prod
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.faults.node_faults import Clock
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import to_ns
 
 

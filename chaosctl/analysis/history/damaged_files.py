@@ -4,11 +4,11 @@ Such a node need not serve, because to stop is the right answer to data that it 
 give is checked like any other.
 """
 
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.event_types.runner import FileDamaged
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.event_types.runner import FileDamaged
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -14,8 +14,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import ServerEvent, ServerExited, ServerKilled
-from chaosctl.analysis.history.event_types.transactions import (
+from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.recording.event_types.runner import ServerEvent, ServerExited, ServerKilled
+from chaosctl.recording.event_types.transactions import (
     Aborted,
     Absorbed,
     Committed,
@@ -27,9 +28,8 @@ from chaosctl.analysis.history.event_types.transactions import (
     Redelivered,
     StepRefused,
 )
-from chaosctl.analysis.history.events import events_of, group_by_node
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.recording.events import events_of, group_by_node
+from chaosctl.recording.recording import Recording, cached_per_recording
 
 
 class _MessageAtNode(NamedTuple):

@@ -13,11 +13,11 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases, fault_periods
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.spans import Span, subtract_spans
+from chaosctl.recording.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.spans import Span, subtract_spans
 from chaosctl.support.units import END_OF_TIME
 
 

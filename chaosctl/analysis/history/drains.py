@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call, workload_calls
-from chaosctl.analysis.history.event_types.runner import (
+from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.recording.event_types.runner import (
     Exited,
     Killed,
     Ready,
@@ -11,8 +11,8 @@ from chaosctl.analysis.history.event_types.runner import (
     RequestsInFlight,
     StopRequested,
 )
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 

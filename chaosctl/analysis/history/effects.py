@@ -19,11 +19,11 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import NOT_SENT, Operation
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import RunnerEvent
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.records import NOT_SENT, Operation
 
 # What the experiment requires, and what the queries found.
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.downtimes import downtimes_of
 from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.faults.node_faults import Operator
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME, to_ns
 
 

@@ -20,17 +20,17 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.analysis.history.downtimes import unpaused_spans
-from chaosctl.analysis.history.event_types import RecordedEvent
-from chaosctl.analysis.history.event_types.consensus import LeaderClaim, LeaderSeen
-from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.events import EventName, event_rows, node_events
 from chaosctl.analysis.history.named_leaders import named_leaders
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import EventRow
-from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.event_types import RecordedEvent
+from chaosctl.recording.event_types.consensus import LeaderClaim, LeaderSeen
+from chaosctl.recording.event_types.runner import RunnerEvent
+from chaosctl.recording.events import EventName, event_rows, node_events
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.records import EventRow
+from chaosctl.recording.spans import merge_spans
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -6,12 +6,12 @@ committed. If no such report follows the command, the change has failed, and thi
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.consensus import ChangeStalled, MembersCommitted
-from chaosctl.analysis.history.event_types.runner import Exited
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.event_types.consensus import ChangeStalled, MembersCommitted
+from chaosctl.recording.event_types.runner import Exited
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -15,11 +15,11 @@ slot. So some nodes are *certainly* a quorum if they are a quorum of every group
 from collections.abc import Collection
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.consensus import MembersChanged
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.quorums import Quorum
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.node.pattern import majority
+from chaosctl.recording.event_types.consensus import MembersChanged
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 
 
 class Shortfall(NamedTuple):

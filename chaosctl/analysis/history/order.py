@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import EventRow, MessageRow, Operation
 
 Row = Operation | EventRow | MessageRow | FaultRow
 

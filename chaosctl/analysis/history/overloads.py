@@ -21,13 +21,13 @@ from collections.abc import Iterator, Sequence
 from math import sqrt
 from typing import NamedTuple, Self
 
-from chaosctl.analysis.history.calls import Call, workload_calls
-from chaosctl.analysis.history.event_types.runner import CpuUsed
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.spans import Span, merge_spans, overlapping_spans
 from chaosctl.analysis.history.transactions import without_lock_conflicts
+from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.recording.event_types.runner import CpuUsed
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.spans import Span, merge_spans, overlapping_spans
 from chaosctl.support.units import to_ns
 
 SATURATED_SHARE = 0.95

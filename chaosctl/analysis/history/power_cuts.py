@@ -6,10 +6,10 @@ change that says most counts as evidence.
 
 from collections.abc import Sequence
 
-from chaosctl.analysis.history.event_types.runner import FileReverted
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.faults.node_faults import Disk
 from chaosctl.node.file_points import Reversion
+from chaosctl.recording.event_types.runner import FileReverted
+from chaosctl.recording.recording import Recording
 
 BY_EVIDENCE: tuple[Reversion, ...] = ("renamed-back", "emptied", "restored", "removed")
 """The strongest first. A file that is whole under its old name shows that only the directory lacked an fsync."""

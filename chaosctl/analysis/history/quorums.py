@@ -14,12 +14,12 @@ from collections.abc import Collection
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.consensus import MembersChanged
-from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.member_changes import committed_changes
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.pattern import majority
+from chaosctl.recording.event_types.consensus import MembersChanged
+from chaosctl.recording.events import events_of, node_events
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.records import EventRow
 
 
 class Quorum(NamedTuple):

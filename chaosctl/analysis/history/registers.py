@@ -6,10 +6,10 @@ A store such as Dynamo may answer a read with several concurrent values, called 
 from collections import defaultdict
 from typing import Any
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.storage import LogTruncated, Replaced, Sequenced
-from chaosctl.analysis.history.events import events_of, json_key
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.storage import LogTruncated, Replaced, Sequenced
+from chaosctl.recording.events import events_of, json_key
+from chaosctl.recording.recording import Recording
 
 CanonicalJson = bytes
 """A key or a value as `events.json_key` encodes it, so that even lists and dicts can be hashed."""

@@ -15,10 +15,10 @@ from math import inf
 from typing import NamedTuple
 
 from chaosctl.analysis.history.balances import Legs, RunningTotal, legs_of, opening_balances
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.phases import FAULTS, Phases
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 
 DEBIT_BY_WORKLOAD = {"account": "withdraw", "bank": "transfer", "order": "buy", "shop": "order"}
 """The operation of each workload that takes money or goods from an account."""

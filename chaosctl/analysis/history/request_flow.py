@@ -23,14 +23,14 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from chaosctl.analysis.history.effects import attempts_of
-from chaosctl.analysis.history.files.findings import CheckResult
 from chaosctl.analysis.history.order import body_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import HTTP_STATUS
+from chaosctl.recording.files.findings import CheckResult
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import MessageRow
 from chaosctl.support.answer_labels import AnswerKind, asked_label
 from chaosctl.support.extensions import FIRST_TRIAL_FLOW
 from chaosctl.support.registry import load

@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import (
+from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.recording.event_types.runner import (
     Died,
     LastRestart,
     NoInitOk,
@@ -11,9 +12,8 @@ from chaosctl.analysis.history.event_types.runner import (
     StepEnded,
     StepRepeated,
 )
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 
 
 class RecordedStep(NamedTuple):

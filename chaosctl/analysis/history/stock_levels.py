@@ -10,9 +10,9 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.transactions import Sold, Stocked, StockEvent
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.event_types.transactions import Sold, Stocked, StockEvent
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 
 
 class StockLevel(NamedTuple):

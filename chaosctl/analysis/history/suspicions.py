@@ -15,10 +15,10 @@ from itertools import product, zip_longest
 import msgspec
 
 from chaosctl.analysis.history.downtimes import downtimes_of
-from chaosctl.analysis.history.event_types.consensus import Suspected, SuspicionChange, Trusted
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import Span, intersect_spans, subtract_spans
+from chaosctl.recording.event_types.consensus import Suspected, SuspicionChange, Trusted
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import Span, intersect_spans, subtract_spans
 
 
 class Watch(msgspec.Struct, frozen=True):

@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.event_types.transactions import (
+from chaosctl.recording.calls import Call
+from chaosctl.recording.event_types.transactions import (
     Aborted,
     Began,
     Committed,
@@ -29,8 +29,8 @@ from chaosctl.analysis.history.event_types.transactions import (
     TransactionEvent,
     VotedNo,
 )
-from chaosctl.analysis.history.events import E, events_of, group_by_node, node_events
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.recording.events import E, events_of, group_by_node, node_events
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import NS_PER_S
 
 

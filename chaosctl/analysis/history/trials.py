@@ -3,8 +3,8 @@
 A *trial* sends a single request into one fault. `applications/` records these events, and alone knows their fields.
 """
 
-from chaosctl.analysis.history.events import EventName, event_rows
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.events import EventName, event_rows
+from chaosctl.recording.recording import Recording
 
 
 def has_warmed_up(recording: Recording) -> bool:

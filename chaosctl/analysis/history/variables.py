@@ -10,8 +10,8 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.variables import VARIABLES_CHANGED, Edit, VariablesChanged
+from chaosctl.recording.records import EventRow
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import plural, printable, printable_json
 

@@ -27,9 +27,9 @@ from chaosctl.analysis.checks.linearizability.models import (
     ReentrantMutex,
     Register,
 )
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.importing import shapes
+from chaosctl.recording.calls import Call
+from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 
 BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")

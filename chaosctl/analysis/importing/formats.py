@@ -22,11 +22,6 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import FAULTS_FILE, HISTORY_FILE, invalid_file_error
-from chaosctl.analysis.history.files.log_files import read_rows
-from chaosctl.analysis.history.files.stored_run import require_intact
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.edn import MAX_DEPTH, EdnError, read_all, read_entries
 from chaosctl.analysis.importing.edn_lines import NumberedEntry, entries_by_line
 from chaosctl.analysis.importing.history_builder import (
@@ -39,6 +34,11 @@ from chaosctl.analysis.importing.history_builder import (
     quote,
 )
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.files.folder import FAULTS_FILE, HISTORY_FILE, invalid_file_error
+from chaosctl.recording.files.log_files import read_rows
+from chaosctl.recording.files.stored_run import require_intact
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import Operation
 from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, Diagnostic
 

@@ -17,8 +17,8 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS, WRITES
-from chaosctl.analysis.history.records import Operation
 from chaosctl.faults.row import FaultPhase, FaultRow, ForeignFault
+from chaosctl.recording.records import Operation
 from chaosctl.support.text import shorten
 
 ROW_TYPES = ("invoke", "ok", "fail", "info")

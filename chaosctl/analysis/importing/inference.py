@@ -19,12 +19,12 @@ from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.checks.linearizability.models import Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.analysis.checks.values import hashable
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.data_types import DATA_TYPES, choose_data_type
 from chaosctl.analysis.importing.formats import ImportedHistory
 from chaosctl.analysis.importing.shapes import with_writes_as_adds, writes_add_to_set
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import Operation
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import END_OF_TIME
 

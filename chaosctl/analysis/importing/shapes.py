@@ -19,9 +19,9 @@ from chaosctl.analysis.checks.consistency.objects import arguments_look_keyed, f
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.isolation.txns import MICRO_OP_LENGTH, READS
 from chaosctl.analysis.checks.linearizability.models import MultiRegister
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import Operation
 
 # Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests.
 OWNER_FIELDS = ("owner", "client")

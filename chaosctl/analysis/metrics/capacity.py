@@ -8,14 +8,14 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import ClassVar
 
-from chaosctl.analysis.history.event_types.runner import CpuUsed
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import PhaseName
-from chaosctl.analysis.history.spans import merge_spans, total_length_ns
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import CPU
+from chaosctl.recording.event_types.runner import CpuUsed
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.spans import merge_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 

@@ -13,14 +13,6 @@ from collections import defaultdict
 from operator import attrgetter, itemgetter
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.calls import successful_calls
-from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.event_types.storage import Stored
-from chaosctl.analysis.history.event_types.transactions import Damaged, Repaired, Settled
-from chaosctl.analysis.history.events import events_of, was_emitted
-from chaosctl.analysis.history.files.measurements import MeasuredValue
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import Read, Write, missed_by_final_reads
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
@@ -35,6 +27,14 @@ from chaosctl.analysis.metrics.metric import (
 )
 from chaosctl.analysis.metrics.needs import READS, WRITES, AnyOf
 from chaosctl.analysis.metrics.transfers import partial_commit_intervals
+from chaosctl.recording.calls import successful_calls
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.event_types.storage import Stored
+from chaosctl.recording.event_types.transactions import Damaged, Repaired, Settled
+from chaosctl.recording.events import events_of, was_emitted
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import Span
 from chaosctl.support.units import END_OF_TIME
 
 

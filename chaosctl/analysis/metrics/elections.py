@@ -12,16 +12,12 @@ from bisect import bisect_right
 from operator import attrgetter
 from typing import ClassVar, NotRequired, TypedDict
 
-from chaosctl.analysis.history.event_types.consensus import WorkWritten
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import (
     leader_counts_between,
     leader_failures,
     overlaps_of,
 )
 from chaosctl.analysis.history.phases import ALL, FAULTS, FaultPeriod
-from chaosctl.analysis.history.spans import intersect_spans, merge_spans, total_length_ns
 from chaosctl.analysis.metrics.failover import with_polling_precision
 from chaosctl.analysis.metrics.metric import (
     PHASES,
@@ -33,6 +29,10 @@ from chaosctl.analysis.metrics.metric import (
     longest_duration,
 )
 from chaosctl.analysis.metrics.needs import LEADER, PARTITION, AnyOf
+from chaosctl.recording.event_types.consensus import WorkWritten
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.spans import intersect_spans, merge_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S, to_ns
 
 

@@ -18,12 +18,12 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import PhaseName
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import NOT_SENT
-from chaosctl.analysis.history.spans import Span, overlapping_spans
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
+from chaosctl.recording.calls import Call
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import NOT_SENT
+from chaosctl.recording.spans import Span, overlapping_spans
 from chaosctl.support.text import shorten
 
 CLIENT_TIMEOUT = "workload.timeout"

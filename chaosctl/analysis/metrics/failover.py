@@ -14,9 +14,6 @@ lack the newest records, so it asks the workers for theirs, and starts each task
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.event_types.consensus import Suspected, TaskStarted
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import (
     LeaderTerm,
     leader_at,
@@ -27,12 +24,15 @@ from chaosctl.analysis.history.leadership import (
 )
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.quorums import quorum_at
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.event_types.consensus import Suspected, TaskStarted
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 

@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from math import inf
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import PhaseName
-from chaosctl.analysis.history.spans import clip_span, intersect_spans, total_length_ns
 from chaosctl.analysis.history.suspicions import watches_of
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.spans import clip_span, intersect_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 

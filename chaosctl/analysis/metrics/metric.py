@@ -23,14 +23,14 @@ from collections import Counter
 from functools import cached_property
 from typing import ClassVar, Literal, NamedTuple, Protocol
 
-from chaosctl.analysis.history.calls import Call, workload_calls
-from chaosctl.analysis.history.events import node_events
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
 from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow
-from chaosctl.analysis.history.spans import Span, clip_span
+from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.recording.events import node_events
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import EventRow
+from chaosctl.recording.spans import Span, clip_span
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 PHASES: tuple[PhaseName, ...] = (ALL, BEFORE, FAULTS, AFTER)

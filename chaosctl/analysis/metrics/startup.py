@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import without_lock_conflicts
+from chaosctl.recording.calls import Call
+from chaosctl.recording.recording import Recording
 
 MAX_STARTUP_SHARE = 0.5
 """The fraction of `duration` that a cluster may take to start. A longer start counts as unavailability."""

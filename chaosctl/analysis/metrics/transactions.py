@@ -20,16 +20,6 @@ from itertools import chain
 from typing import ClassVar, NamedTuple
 
 from chaosctl.analysis.history.deliveries import dead_letters, final_message_states
-from chaosctl.analysis.history.event_types.transactions import (
-    DeadLettered,
-    Decided,
-    HeuristicDecision,
-    Parked,
-    Presumed,
-    StepRefused,
-)
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.measurements import MeasuredValue
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FAULTS
 from chaosctl.analysis.history.transactions import branches_of
 from chaosctl.analysis.metrics.metric import (
@@ -42,6 +32,16 @@ from chaosctl.analysis.metrics.metric import (
     longest_duration,
 )
 from chaosctl.analysis.metrics.needs import AnyOf
+from chaosctl.recording.event_types.transactions import (
+    DeadLettered,
+    Decided,
+    HeuristicDecision,
+    Parked,
+    Presumed,
+    StepRefused,
+)
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.support.units import NS_PER_S
 
 UNKNOWN_CAUSE = "untold"

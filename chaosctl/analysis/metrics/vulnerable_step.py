@@ -15,10 +15,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.transactions import HeuristicDecision
-from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import transactions_of
 from chaosctl.analysis.metrics.metric import Interval, Observed
 from chaosctl.analysis.metrics.transactions import doubts_by_node
@@ -26,6 +23,9 @@ from chaosctl.analysis.metrics.transfers import partial_commit_intervals
 from chaosctl.experiment.targets import RandomOf, target_entries
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.pattern import VulnerableStep
+from chaosctl.recording.event_types.transactions import HeuristicDecision
+from chaosctl.recording.events import events_of, node_events
+from chaosctl.recording.recording import Recording
 from chaosctl.support.text import plural
 
 CAUGHT_NONE = "hit no transaction in its window of vulnerability"

@@ -17,10 +17,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.visibility import KEYED_WORKLOADS, visibility_of
 from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set
 from chaosctl.analysis.history.visibility.registers import conflict_losers
@@ -31,6 +28,9 @@ from chaosctl.analysis.verdict.losses import faults_between, losses_of
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
 from chaosctl.experiment.promises import why_loss_is_allowed
 from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import Operation
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -17,14 +17,14 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
-from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.event_types.runner import NeverAsked
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import fault_periods
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
+from chaosctl.recording.calls import Call, calls_of, workload_calls
+from chaosctl.recording.event_types.runner import NeverAsked
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 from chaosctl.support.user_code import is_user_file
 

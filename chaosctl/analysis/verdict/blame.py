@@ -13,12 +13,8 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.effects import EffectsVanished, final_reading, final_traces
-from chaosctl.analysis.history.event_types.runner import Exited, StepEnded
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import first_request
 from chaosctl.analysis.history.steps import last_restart_before
 from chaosctl.analysis.verdict.losses import faults_between, main_losses
@@ -26,6 +22,10 @@ from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import Exited, StepEnded
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 
 

@@ -16,25 +16,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.event_types.runner import (
-    CommandFailed,
-    Exited,
-    InboxFull,
-    LimitReached,
-    NoInitOk,
-    PastNetwork,
-    Problem,
-    Ready,
-    ScenarioLearned,
-    Started,
-)
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import SIMULATION_LIMIT
 from chaosctl.analysis.history.member_changes import failed_changes
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NO_REPLY_ERRORS, NOT_SENT
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.history.trials import has_warmed_up
 from chaosctl.analysis.verdict.advice import (
@@ -50,6 +33,23 @@ from chaosctl.analysis.verdict.machine import describe_busy_machine
 from chaosctl.analysis.verdict.overload import OVERLOADED, why_overloaded
 from chaosctl.analysis.verdict.steady_state import why_not_steady
 from chaosctl.faults.partition import Partition
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.event_types.runner import (
+    CommandFailed,
+    Exited,
+    InboxFull,
+    LimitReached,
+    NoInitOk,
+    PastNetwork,
+    Problem,
+    Ready,
+    ScenarioLearned,
+    Started,
+)
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import SIMULATION_LIMIT
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import NO_REPLY_ERRORS, NOT_SENT
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""

@@ -3,13 +3,13 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.findings import ThresholdResult
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.gap import CoverageGap
 from chaosctl.analysis.verdict.machine import describe_disturbance
 from chaosctl.analysis.verdict.overload import OVERLOADED
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, in_report_order
 from chaosctl.experiment.model import ExpectTable
+from chaosctl.recording.files.findings import ThresholdResult
+from chaosctl.recording.recording import Recording
 from chaosctl.support.text import as_sentence, plural
 
 

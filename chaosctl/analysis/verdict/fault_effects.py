@@ -9,17 +9,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
 from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.event_types.runner import FileDamaged, NoFileDamaged, NotTried
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.gap import CoverageGap
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.row import FaultRow, MissedStart
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import FileDamaged, NoFileDamaged, NotTried
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 
 MISSED_CALLS = {
     "slow": "chaosctl saw no fsync by its target meanwhile, and cannot see those through io_submit or io_uring. "

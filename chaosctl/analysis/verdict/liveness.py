@@ -31,17 +31,17 @@ from msgspec.structs import replace
 from chaosctl.analysis.history.backlogs import is_backlog_draining
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
-from chaosctl.analysis.history.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import Overdue
 from chaosctl.analysis.history.overloads import saturated_spans
 from chaosctl.analysis.history.phases import fault_periods
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import overlapping_spans
 from chaosctl.analysis.verdict.advice import capacity_advice, load_key
 from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.verdict.overload import describe_backlog
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
+from chaosctl.recording.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import Overdue
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import overlapping_spans
 from chaosctl.support.units import NS_PER_S
 
 MIN_ELAPSED_SHARE = 0.75

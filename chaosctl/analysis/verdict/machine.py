@@ -25,10 +25,10 @@ For checks that wait for something to happen, `time_lost_ns` tells how much of a
 
 from collections.abc import Iterable
 
-from chaosctl.analysis.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import Span, intersect_spans, merge_spans, total_length_ns
+from chaosctl.recording.event_types.runner import MachineBusy, MessagesLate, RateNotKept
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import Span, intersect_spans, merge_spans, total_length_ns
 from chaosctl.support.text import plural
 from chaosctl.support.units import NS_PER_MS
 

@@ -17,12 +17,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time, count_text, time_text
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.files.findings import Evidence, ThresholdResult
 from chaosctl.analysis.history.phases import AFTER, ALL, FaultPeriod
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT
-from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.analysis.metrics.clients import LatencyPercentile
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -31,6 +26,11 @@ from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.latencies import latencies_by_slice, waited_ns
 from chaosctl.analysis.metrics.metric import Observed
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.files.findings import Evidence, ThresholdResult
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import NOT_SENT
+from chaosctl.recording.spans import Span
 from chaosctl.support.units import NS_PER_MS
 
 MAX_GROUPS = 3

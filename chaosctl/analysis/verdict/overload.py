@@ -21,14 +21,14 @@ from statistics import correlation, linear_regression, mean
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
+from chaosctl.recording.calls import Call, calls_of, workload_calls
+from chaosctl.recording.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import NOT_SENT
 from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, round_rate
 
 MIN_CALLS = 10

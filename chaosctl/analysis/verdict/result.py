@@ -8,13 +8,14 @@
 `violated` is about safety and `overdue` about liveness: B. Alpern and F. Schneider, "Defining Liveness" (1985). One
 check can report either. `verdict.liveness` later makes an overdue result unknown if the system had too little time.
 
-The types are defined in `history.files.findings`, because verdict.json stores them as they are.
+The types are defined in `recording.files.verdict_document`, because verdict.json stores them as they are.
 """
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from chaosctl.analysis.history.files.findings import (
+from chaosctl.analysis.verdict.gravity import by_gravity
+from chaosctl.recording.files.findings import (
     Anomaly,
     CheckResult,
     ComparedValue,
@@ -24,7 +25,6 @@ from chaosctl.analysis.history.files.findings import (
     Rank,
     Verdict,
 )
-from chaosctl.analysis.verdict.gravity import by_gravity
 
 __all__ = [
     "Anomaly",

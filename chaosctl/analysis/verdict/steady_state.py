@@ -17,12 +17,8 @@ from math import ceil
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.events import was_emitted
 from chaosctl.analysis.history.leadership import leader_sets_between
 from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import ORDINARY_REJECTIONS
 from chaosctl.analysis.history.transactions import without_lock_conflicts
 from chaosctl.analysis.history.trials import has_ended_trial
 from chaosctl.analysis.metrics.chance import MIN_STREAKS
@@ -34,6 +30,10 @@ from chaosctl.analysis.verdict.overload import (
     why_fails_without_faults,
 )
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.events import was_emitted
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import ORDINARY_REJECTIONS
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 STEADY_WINDOW_NS = 500 * NS_PER_MS

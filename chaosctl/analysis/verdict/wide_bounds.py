@@ -8,10 +8,6 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.files.measurements import MeasuredValue, RunMetrics
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import total_length_ns
 from chaosctl.analysis.metrics.demand import Demand, demand_of
 from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
@@ -19,6 +15,10 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.streaks import pause_within
 from chaosctl.analysis.verdict.margins import slice_of
 from chaosctl.experiment.model import Threshold
+from chaosctl.recording.calls import Call
+from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import total_length_ns
 from chaosctl.support.text import bounds_in_hundredths
 from chaosctl.support.units import NS_PER_S, round_rate
 

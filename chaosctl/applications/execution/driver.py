@@ -5,7 +5,6 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.applications.execution.changes.changes import ChangeWatcher
 from chaosctl.applications.execution.client import TrialClient
 from chaosctl.applications.execution.follow_up.more_references import MoreReferences, TrialCache
@@ -27,6 +26,7 @@ from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
 from chaosctl.faults.schedule import Schedule
+from chaosctl.recording.event_types.runner import NotTried
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.application import Application
 

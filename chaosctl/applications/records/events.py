@@ -4,13 +4,13 @@ from typing import Self
 
 import msgspec
 
-from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.event_types.runner import RunnerEvent
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.records.changes import Change
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.trials import ReferenceRun, Trial
 from chaosctl.applications.records.warm_up import WarmUp
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.event_types.runner import RunnerEvent
+from chaosctl.recording.records import EventRow
 
 
 class WarmedUp(RunnerEvent):

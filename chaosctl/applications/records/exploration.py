@@ -11,13 +11,13 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import SEARCH_FILE, invalid_file_error, read_json, safe_join, validate_json
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.request_flow import RequestFlow
 from chaosctl.applications.experiment.trials import TrialTable
 from chaosctl.applications.records.encoding import from_plain
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackTrace
+from chaosctl.recording.files.folder import SEARCH_FILE, invalid_file_error, read_json, safe_join, validate_json
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.errors import ExitCode
 
 EXPLORATION_FILE = "explore.json"

@@ -8,14 +8,14 @@ messages.
 
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.request_flow import Annotator, JoinedMessage, RequestFlow, flow_of, join_rows
 from chaosctl.applications.records.events import ReferenceRunEnded, TrialEnded, WarmedUp
 from chaosctl.applications.records.trials import Trial
 from chaosctl.applications.reference.behavior import is_like
 from chaosctl.applications.reference.table_names import bare_name
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import MessageRow
 
 
 def trial_flow(recording: Recording, position: int, subjects: Sequence[str]) -> RequestFlow:

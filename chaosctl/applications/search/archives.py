@@ -9,8 +9,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.folder import create_run_folder
 from chaosctl.applications.search.protocol import InstanceEnded
+from chaosctl.recording.files.folder import create_run_folder
 from chaosctl.support.errors import RunError
 
 

@@ -15,7 +15,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.folder import LATEST_LINK
 from chaosctl.applications.records.encoding import decode, encode
 from chaosctl.applications.search.archives import pack
 from chaosctl.applications.search.local_instance import LocalInstance
@@ -25,6 +24,7 @@ from chaosctl.applications.search.protocol import (
     Order,
     Report,
 )
+from chaosctl.recording.files.folder import LATEST_LINK
 
 POLL_S = 0.05
 

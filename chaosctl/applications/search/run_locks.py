@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from chaosctl.analysis.history.files.folder import (
+from chaosctl.recording.files.folder import (
     EXPERIMENT_FILE,
     safe_join,
 )

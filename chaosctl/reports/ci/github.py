@@ -10,10 +10,10 @@ results that are worse than the saved ones (the baseline), and an error that pre
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.files.search_documents import BaselineComparison
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.experiment.toml.positions import locate
+from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.files.search_documents import BaselineComparison
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.summary.incidents import check_groups

@@ -18,9 +18,9 @@ A sweep gets one suite for all its seeds. Its case `verdict` has the whole repor
 from collections.abc import Iterable, Mapping
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from chaosctl.analysis.history.files.origin import distinct_name
-from chaosctl.analysis.history.files.search_documents import SweepDocument
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.recording.files.origin import distinct_name
+from chaosctl.recording.files.search_documents import SweepDocument
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.log_quotes import quoted_lines

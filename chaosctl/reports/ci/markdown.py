@@ -12,9 +12,9 @@ import html
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from chaosctl.analysis.history.files.origin import distinct_name
-from chaosctl.analysis.history.files.search_documents import BaselineComparison
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.recording.files.origin import distinct_name
+from chaosctl.recording.files.search_documents import BaselineComparison
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details import failed_requests, tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.log_quotes import quoted_lines

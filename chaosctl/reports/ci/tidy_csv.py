@@ -17,11 +17,11 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.origin import read_origin
-from chaosctl.analysis.history.files.search_documents import LabelPart
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.metrics import load
+from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.recording.files.origin import read_origin
+from chaosctl.recording.files.search_documents import LabelPart
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.searches.search_result import search_result_file
 from chaosctl.support.text import escape_controls
 

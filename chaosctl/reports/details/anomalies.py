@@ -19,10 +19,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
-from chaosctl.analysis.history.files.findings import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
@@ -30,6 +27,9 @@ from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
+from chaosctl.recording.files.findings import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.support.user_code import is_user_file

@@ -18,11 +18,11 @@ import msgspec
 
 from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.files.findings import CheckResult, Evidence, Verdict
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
 from chaosctl.analysis.history.request_flow import RequestFlow, first_request
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.files.findings import CheckResult, Evidence, Verdict
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.anomalies import distinct_causes, failed_checks
 from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure

@@ -12,13 +12,13 @@ The first screen of a report has no such table. It names a reason only if a defa
 from math import isclose
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
-from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.analysis.metrics.failed_requests import FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.spans import merge_spans
 from chaosctl.support.text import printable
 
 NOTABLE_SHARE = 0.005

@@ -8,9 +8,6 @@ A *step* is a group of faults that act together, and after which a stepwise run 
 
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.history.event_types.runner import PointReached
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.analysis.verdict.losses import step_of
@@ -18,6 +15,9 @@ from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import NO_ROLES, name_nodes
 from chaosctl.node.file_points import PHASES, split_point, torn_file
+from chaosctl.recording.event_types.runner import PointReached
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.wording.fault_text import fault_clause
 

@@ -10,7 +10,16 @@ from itertools import product
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
-from chaosctl.analysis.history.event_types.runner import (
+from chaosctl.analysis.history.leadership import successor_terms
+from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.history.trials import has_ended_trial
+from chaosctl.analysis.verdict.advice import error_text
+from chaosctl.analysis.verdict.checking import skipped_checks
+from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.faults.link_faults import Delay
+from chaosctl.faults.node_faults import Crash, Disk, Pause
+from chaosctl.faults.partition import Partition
+from chaosctl.recording.event_types.runner import (
     CallRefused,
     Exited,
     FailoverAwaited,
@@ -26,18 +35,9 @@ from chaosctl.analysis.history.event_types.runner import (
     UnlabelledTraffic,
     UnreadTraffic,
 )
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.leadership import successor_terms
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.trials import has_ended_trial
-from chaosctl.analysis.verdict.advice import error_text
-from chaosctl.analysis.verdict.checking import skipped_checks
-from chaosctl.experiment.fault_table import POWER_CUT
-from chaosctl.faults.link_faults import Delay
-from chaosctl.faults.node_faults import Crash, Disk, Pause
-from chaosctl.faults.partition import Partition
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
 from chaosctl.support.text import as_clause, printable

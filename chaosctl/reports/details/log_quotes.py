@@ -13,12 +13,12 @@ import re
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import Ready, Started
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import Span
+from chaosctl.recording.event_types.runner import Ready, Started
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import Span
 from chaosctl.reports.details.log_templates import MAX_RARE_COUNT, Template, TemplatedLogs, templated_logs_of
 from chaosctl.reports.details.log_windows import LogWindow, log_windows_of
 from chaosctl.reports.wording.formatting import time_text

@@ -14,13 +14,13 @@ from functools import cache
 from itertools import pairwise
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine, read_node_logs
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT
-from chaosctl.analysis.history.spans import merge_spans, overlapping_spans, total_length_ns
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.files.node_logs import DROPPED_PREFIX, LOG_DELAY_NS, LogLine, read_node_logs
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import NOT_SENT
+from chaosctl.recording.spans import merge_spans, overlapping_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 MAX_RARE_COUNT = 3

@@ -6,14 +6,8 @@ missed it, which may be before any fault.
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.effects import final_reading
-from chaosctl.analysis.history.files.findings import CheckResult, Rank, ThresholdResult
-from chaosctl.analysis.history.files.node_logs import LOG_DELAY_NS, has_timed_logs
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.analysis.verdict.blame import (
     action_behind,
     blamed_fault,
@@ -21,6 +15,12 @@ from chaosctl.analysis.verdict.blame import (
     first_exit_ns,
     last_fault_before,
 )
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.files.findings import CheckResult, Rank, ThresholdResult
+from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import merge_spans
 from chaosctl.reports.details.anomalies import BlamedFaults, distinct_causes, failed_checks
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable

@@ -8,9 +8,9 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.log_quotes import quotes_of
 from chaosctl.reports.details.log_templates import templated_logs_of
 from chaosctl.reports.details.log_windows import LogWindow, log_windows_of

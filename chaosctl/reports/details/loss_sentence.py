@@ -5,14 +5,14 @@ A check stops at the first wrong answer, which is often a stale read. A reader m
     At least 19 acknowledged writes are lost. n1 acknowledged one of them during isolate-n1.
 """
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
 from chaosctl.analysis.verdict.blame import describe_blamed
 from chaosctl.analysis.verdict.losses import are_one_cause, main_losses
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import plural

@@ -11,12 +11,12 @@ from collections import Counter
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.event_types.runner import ScenarioLearned
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.recording.calls import Call
+from chaosctl.recording.event_types.runner import ScenarioLearned
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.support.text import printable
 
 NOTABLE_SHARE = 0.1

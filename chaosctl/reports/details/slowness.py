@@ -8,10 +8,10 @@ For example:
 from collections.abc import Iterator, Sequence
 from statistics import median
 
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.recording.calls import Call
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.wording.formatting import format_rounded
 from chaosctl.support.units import NS_PER_MS
 

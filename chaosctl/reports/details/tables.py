@@ -19,13 +19,13 @@ from typing import NamedTuple, get_args
 import msgspec
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.event_types.runner import LimitReached, Problem
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import ThresholdResult
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result, demand_of
+from chaosctl.recording.event_types.runner import LimitReached, Problem
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import ThresholdResult
+from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,

@@ -11,10 +11,10 @@ The words are those of the terminal. This module chooses only their place and th
 
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.history.files.findings import Verdict
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.metrics import measures_damage
+from chaosctl.recording.files.findings import Verdict
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.tables import overall_value

@@ -17,7 +17,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.search_documents import (
+from chaosctl.analysis.metrics import METRICS, measures_damage
+from chaosctl.recording.files.search_documents import (
     ColumnSummary,
     ColumnValue,
     ComparedMetric,
@@ -25,7 +26,6 @@ from chaosctl.analysis.history.files.search_documents import (
     Series,
     label_text,
 )
-from chaosctl.analysis.metrics import METRICS, measures_damage
 from chaosctl.reports.html.cards import Tone
 from chaosctl.reports.html.plots import AvailabilitySpan, Scale
 from chaosctl.reports.html.search_page import RunLink

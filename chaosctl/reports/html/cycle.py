@@ -12,9 +12,9 @@ back to the first box. So T1 would have to precede itself, which shows that no s
 from html import escape
 
 from chaosctl.analysis.checks.isolation.txns import micro_ops_text
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.files.findings import Cycle, CycleStep
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.files.findings import Cycle, CycleStep
+from chaosctl.recording.recording import Recording
 from chaosctl.support.text import printable
 
 MAX_TRANSACTIONS = 12

@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from itertools import chain, islice
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.order import Row, rows_by_time
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.recording.calls import Call
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import Operation
 from chaosctl.reports.html.log_steps import steps_of_rows
 from chaosctl.reports.sequence.diagram import Diagram, Lifeline
 from chaosctl.reports.sequence.steps import Step, join

@@ -6,14 +6,14 @@ Each step names the operation that caused it, if that is known, so that the page
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.order import Row
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.records import NOT_SENT, EventRow, MessageRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.analysis.history.variables import change_in
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.recording.records import NOT_SENT, EventRow, MessageRow, Operation
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
 from chaosctl.reports.sequence.excerpt.scope import ExcerptScope

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Mapping
 
-from chaosctl.analysis.history.files.search_documents import CompareDocument
+from chaosctl.recording.files.search_documents import CompareDocument
 from chaosctl.reports.html.search_page import (
     FIRST_X,
     LAST_X,

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Literal
 from urllib.parse import quote
 
-from chaosctl.analysis.history.files.folder import HTML_REPORT_FILE, write_text
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.recording.files.folder import HTML_REPORT_FILE, write_text
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.html.page import render, render_template, tone_of
 from chaosctl.reports.searches import Headline
 

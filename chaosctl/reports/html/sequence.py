@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.request_flow import RequestFlow
+from chaosctl.recording.calls import Call
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.html.log import LogFold, StepLog, log_of
 from chaosctl.reports.html.states import NO_STATES, States, states_at, transaction_of
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow

@@ -11,8 +11,8 @@ It is rendered from the sweep's JSON document. From the top, it has:
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from chaosctl.analysis.history.files.run_lookup import runs_of
-from chaosctl.analysis.history.files.search_documents import SweepDocument
+from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.search_documents import SweepDocument
 from chaosctl.reports.html.search_page import (
     WORST_RUN_NOTE,
     Header,

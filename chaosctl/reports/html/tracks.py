@@ -14,12 +14,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import known_until_ns, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.tables import overall_value

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from chaosctl.analysis.history.files.run_lookup import runs_of
-from chaosctl.analysis.history.files.search_documents import VerifyDocument
+from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.search_documents import VerifyDocument
 from chaosctl.reports.html.search_page import Header, TitledTable, render_search_page, write_run_page
 from chaosctl.reports.html.sweep_page import failed_runs, failure_tables, undecided_table
 from chaosctl.reports.searches import verify_text

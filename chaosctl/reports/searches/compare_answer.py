@@ -10,8 +10,10 @@ contrasts.py chooses the differences, and this module words them.
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.measurements import REGION_PREFIX
-from chaosctl.analysis.history.files.search_documents import (
+from chaosctl.analysis.metrics import METRICS
+from chaosctl.experiment.model import SIDES
+from chaosctl.recording.files.measurements import REGION_PREFIX
+from chaosctl.recording.files.search_documents import (
     ColumnSummary,
     ColumnValue,
     ComparedMetric,
@@ -19,8 +21,6 @@ from chaosctl.analysis.history.files.search_documents import (
     LabelPart,
     label_text,
 )
-from chaosctl.analysis.metrics import METRICS
-from chaosctl.experiment.model import SIDES
 from chaosctl.reports.searches import range_answer
 from chaosctl.reports.searches.contrasts import (
     ComparedVariant,

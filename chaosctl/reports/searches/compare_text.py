@@ -23,8 +23,11 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.measurements import REGION_PREFIX
-from chaosctl.analysis.history.files.search_documents import (
+from chaosctl.analysis.history.phases import MINORITY
+from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
+from chaosctl.experiment.model import SIDES
+from chaosctl.recording.files.measurements import REGION_PREFIX
+from chaosctl.recording.files.search_documents import (
     ColumnSummary,
     ColumnValue,
     ComparedMetric,
@@ -33,9 +36,6 @@ from chaosctl.analysis.history.files.search_documents import (
     Series,
     label_text,
 )
-from chaosctl.analysis.history.phases import MINORITY
-from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
-from chaosctl.experiment.model import SIDES
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, compare_answer
 from chaosctl.reports.searches.contrasts import main_contrasts

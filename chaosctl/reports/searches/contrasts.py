@@ -14,7 +14,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.search_documents import (
+from chaosctl.experiment.values import parse_duration
+from chaosctl.recording.files.search_documents import (
     ColumnSummary,
     ColumnValue,
     ComparedMetric,
@@ -22,7 +23,6 @@ from chaosctl.analysis.history.files.search_documents import (
     Difference,
     LabelPart,
 )
-from chaosctl.experiment.values import parse_duration
 from chaosctl.reports.searches import CLIENT_METRICS
 
 MAX_METRICS = 4

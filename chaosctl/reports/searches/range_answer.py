@@ -23,12 +23,12 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.search_documents import (
+from chaosctl.experiment.suggestions import join_names
+from chaosctl.recording.files.search_documents import (
     CompareDocument,
     ComparedThreshold,
     TriedValue,
 )
-from chaosctl.experiment.suggestions import join_names
 from chaosctl.reports.wording.formatting import (
     PHASE_LABELS,
     format_limits,

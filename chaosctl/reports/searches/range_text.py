@@ -15,7 +15,7 @@ The HTML page has the same `plots` and `table_rows`.
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.search_documents import ColumnValue, ComparedMetric, CompareDocument, TriedValue
+from chaosctl.recording.files.search_documents import ColumnValue, ComparedMetric, CompareDocument, TriedValue
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.searches import compare_text, range_answer
 from chaosctl.reports.searches.range_answer import threshold_name, value_text

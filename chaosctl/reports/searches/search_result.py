@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, cast
 
-from chaosctl.analysis.history.files.digests import read_digests
-from chaosctl.analysis.history.files.stored_run import require_intact
+from chaosctl.recording.files.digests import read_digests
+from chaosctl.recording.files.stored_run import require_intact
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.extensions import RESULT_KINDS
 from chaosctl.support.registry import load

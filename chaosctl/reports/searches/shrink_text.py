@@ -12,7 +12,7 @@ of several more runs have failed.
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.files.search_documents import RunSize, ShrinkDocument
+from chaosctl.recording.files.search_documents import RunSize, ShrinkDocument
 from chaosctl.reports.wording.commands import rerun_command
 from chaosctl.support.text import plural, printable, shell_argument
 

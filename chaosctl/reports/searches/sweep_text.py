@@ -22,9 +22,9 @@ majority side of a partition. The phase "all" is the whole run.
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from chaosctl.analysis.history.files.measurements import MetricKey
-from chaosctl.analysis.history.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.recording.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.reports.details.tables import threshold_name
 from chaosctl.reports.searches import CLIENT_METRICS, INTERNAL_METRICS, Headline, search_headline
 from chaosctl.reports.terminal.parts import wrap_text

@@ -17,7 +17,7 @@ did not pass in the same way as `sweep`.
 from collections import defaultdict
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.files.search_documents import SweepDocument, VerifyDocument, Violation
+from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument, Violation
 from chaosctl.reports.searches import Headline, search_headline, sweep_text
 from chaosctl.reports.sequence.counterexample import ending_words, input_words, with_duplicates_marked
 from chaosctl.reports.wording.symbols import Symbols

@@ -8,7 +8,7 @@ timeline. An *action* is a message or an event, and its *thread* is the operatio
 from collections.abc import Iterator
 from dataclasses import replace
 
-from chaosctl.analysis.history.recording import Recording, RunInfo
+from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.reports.sequence.arrows import Arrows
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, Step

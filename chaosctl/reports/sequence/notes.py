@@ -16,10 +16,10 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.history.downtimes import own_exits, released_nodes
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import EventRow
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.steps import Note, NoteKind, StepRank
 from chaosctl.reports.sequence.threads import Emitted, Entry, TracedMessage, work_id

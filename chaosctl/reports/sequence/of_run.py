@@ -14,17 +14,17 @@ from functools import partial
 from itertools import takewhile
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.runner import Started
-from chaosctl.analysis.history.files.findings import CheckResult
-from chaosctl.analysis.history.files.stored_run import StoredRun, read_steps
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, Operation
 from chaosctl.analysis.history.request_flow import CLIENT, first_request
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import Started
+from chaosctl.recording.files.findings import CheckResult
+from chaosctl.recording.files.stored_run import StoredRun, read_steps
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import EventRow, Operation
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.sequence import trace
 from chaosctl.reports.sequence.arrows import Arrows

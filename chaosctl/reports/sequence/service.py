@@ -9,16 +9,16 @@ that failed at this node.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.event_types.runner import NotRecovered
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import CheckResult, Evidence
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import NOT_SENT
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.verdict.losses import main_losses
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.event_types.runner import NotRecovered
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import CheckResult, Evidence
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import NOT_SENT
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.words import request_words

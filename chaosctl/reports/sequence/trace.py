@@ -15,14 +15,14 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby, pairwise
 
-from chaosctl.analysis.history.calls import calls_of, workload_calls
 from chaosctl.analysis.history.downtimes import own_exits
-from chaosctl.analysis.history.files.findings import CheckResult
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.records import NO_REPLY_ERRORS, Operation
 from chaosctl.analysis.history.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.calls import calls_of, workload_calls
+from chaosctl.recording.files.findings import CheckResult
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs

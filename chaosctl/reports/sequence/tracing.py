@@ -22,12 +22,12 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from chaosctl.analysis.history.order import Row, body_of, rows_in_order
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
-from chaosctl.analysis.history.spans import Span, merge_spans
 from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.records import EventRow, MessageRow, Operation
+from chaosctl.recording.spans import Span, merge_spans
 from chaosctl.reports.sequence.threads import (
     Action,
     Delivered,

@@ -10,7 +10,6 @@ spite of the fault, or whether a value that it has chosen survives the fault. Th
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.choices import (
     SINGLE_DECREE_WORKLOAD,
     advice_for_chosen_value,
@@ -18,9 +17,10 @@ from chaosctl.analysis.history.choices import (
     first_choices,
     was_chosen_before,
 )
-from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.support.text import abbreviate, printable
 from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns

@@ -12,15 +12,15 @@ Only a user's own program gets hints. The protocols that come with chaosctl (pat
 import re
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.runner import Exited
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.files.folder import read_log_tail, safe_join
-from chaosctl.analysis.history.files.node_logs import has_timed_logs
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.history.visibility.accesses import kept_somewhere
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import Exited
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.files.folder import read_log_tail, safe_join
+from chaosctl.recording.files.node_logs import has_timed_logs
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.summary.crash_promises import promise_excusing_crashes
 from chaosctl.reports.summary.promises import promise_advice

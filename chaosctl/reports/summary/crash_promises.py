@@ -5,18 +5,18 @@ Such a promise removes crashes from the faults that chaosctl chooses. "no-durabi
 node need not even start after a power cut.
 """
 
-from chaosctl.analysis.history.event_types.runner import FileReverted
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import CheckResult, Rank, VerdictDocument
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.history.power_cuts import lacks_only_directory_fsync
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import fatal_last_power_cut, recorded_steps
 from chaosctl.analysis.history.visibility import visibility_of
 from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, last_fault_before
 from chaosctl.analysis.verdict.losses import losses_of
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.event_types.runner import FileReverted
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import CheckResult, Rank, VerdictDocument
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.event_types.runner import FileReverted, WriteTorn
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.power_cuts import strongest_evidence
 from chaosctl.analysis.history.steps import fatal_last_power_cut
 from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.recording.event_types.runner import FileReverted, WriteTorn
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.support.text import abbreviate
 

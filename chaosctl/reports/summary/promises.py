@@ -11,9 +11,9 @@ recording. A promise either excuses crashes (crash_promises.py), or changes the 
 import json
 
 from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.promises import PROMISES, promises_for
+from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.summary.check_promises import passes_with
 from chaosctl.reports.summary.crash_promises import promise_excusing_crashes
 

@@ -9,17 +9,17 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
-from chaosctl.analysis.history.event_types.consensus import CommandRejected
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.findings import CheckResult, ThresholdResult, VerdictDocument
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.handovers import failed_handovers
 from chaosctl.analysis.history.leadership import overlaps_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.event_types.consensus import CommandRejected
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.findings import CheckResult, ThresholdResult, VerdictDocument
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.file_calls import file_call_sentences
 from chaosctl.reports.details.loss_sentence import loss_sentence

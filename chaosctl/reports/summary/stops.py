@@ -10,15 +10,15 @@ import math
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.drains import Drain, drains_of, refused_connection_count
-from chaosctl.analysis.history.event_types.runner import Killed, StepRepeated
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.event_types.runner import Killed, StepRepeated
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.summary.rows import SummaryRow, number_text
 from chaosctl.support.text import abbreviate
 from chaosctl.support.units import NS_PER_MS, to_ns

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details import tables
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.evidence import Explanation, explain_checks

@@ -16,10 +16,10 @@ evidence of those that did not pass. Only a history that is not linearizable get
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.files.findings import Counterexample
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.checking import CheckedHistory
+from chaosctl.recording.files.findings import Counterexample
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import Operation
 from chaosctl.support.text import printable, printable_json
 
 MAX_ARGUMENT_CHARS = 40

@@ -14,7 +14,7 @@ from itertools import zip_longest
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.log_quotes import Quotes
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines

@@ -7,9 +7,9 @@ its sections. To make it fit, we shorten only the section that tells what happen
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
-from chaosctl.analysis.history.files.origin import distinct_name
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import Phases
+from chaosctl.recording.files.origin import distinct_name
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.tables import problem_lines
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.summary.summary import Summary, summary_of

@@ -16,12 +16,12 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.wording.fault_text import name_and_kind
 from chaosctl.reports.wording.formatting import slice_label, time_ticks
 from chaosctl.reports.wording.symbols import Symbols

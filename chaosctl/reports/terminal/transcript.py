@@ -20,14 +20,14 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.node_logs import MAX_LINE_BYTES, LogLine, read_node_logs
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.order import Row, body_of, rows_in_order
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow, MessageRow, Operation
 from chaosctl.analysis.history.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.files.node_logs import MAX_LINE_BYTES, LogLine, read_node_logs
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.wording.formatting import join_nonempty

@@ -17,16 +17,16 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.event_types.runner import NotRecovered
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.history.leadership import leader_failures
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.recording.calls import Call
+from chaosctl.recording.event_types.runner import NotRecovered
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import MAX_FACTS

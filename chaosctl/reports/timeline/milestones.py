@@ -13,9 +13,9 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from chaosctl.analysis.history.choices import first_choices
-from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.events import node_events
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.events import node_events
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.sequence.threads import work_id
 from chaosctl.reports.sequence.words import words_for
 

@@ -12,12 +12,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.recording.recording import Recording, cached_per_recording
 
 MIN_UNTOLD_SHARE = 1 / 3
 """An outage of some clients is listed if more than this share of its unserved operations is in no other line."""

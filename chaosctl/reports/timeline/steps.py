@@ -12,17 +12,17 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.event_types.runner import (
-    NotRecovered,
-)
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, terms_of
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.event_types.runner import (
+    NotRecovered,
+)
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable

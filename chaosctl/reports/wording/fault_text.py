@@ -10,12 +10,12 @@ Each kind of fault words its own `clause`. This module adds what all share, such
 import re
 from collections.abc import Sequence
 
-from chaosctl.analysis.history.event_types.runner import FileDamaged
 from chaosctl.analysis.history.phases import FaultPeriod
 from chaosctl.faults.node_faults import Crash, NodeFault
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
+from chaosctl.recording.event_types.runner import FileDamaged
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
 

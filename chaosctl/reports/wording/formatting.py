@@ -15,10 +15,10 @@ import math
 import re
 from collections.abc import Collection
 
-from chaosctl.analysis.history.files.findings import ThresholdResult
-from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MeasuredValue
-from chaosctl.analysis.history.files.search_documents import ColumnValue
 from chaosctl.analysis.history.phases import MAJORITY, MINORITY, side_label
+from chaosctl.recording.files.findings import ThresholdResult
+from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue
+from chaosctl.recording.files.search_documents import ColumnValue
 from chaosctl.support.text import bounds_in_hundredths, with_unit
 from chaosctl.support.units import NS_PER_S
 

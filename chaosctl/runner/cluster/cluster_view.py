@@ -7,10 +7,10 @@ been added yet, or has been removed, is a *spare*.
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 
-from chaosctl.analysis.history.event_types import MalformedEventError
-from chaosctl.analysis.history.event_types.consensus import LeaderAnswer, MembersChanged, MembersCommitted
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.event_types.consensus import LeaderAnswer, MembersChanged, MembersCommitted
+from chaosctl.recording.records import EventRow
 from chaosctl.runner.cluster.member import Member, TermClaim
 
 

@@ -10,8 +10,8 @@ import subprocess
 import sys
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import CommandFailed
-from chaosctl.runner.recording.journal import Journal
+from chaosctl.recording.event_types.runner import CommandFailed
+from chaosctl.runner.journaling.journal import Journal
 
 CHILD_PROGRAM = (
     "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner.cluster._command_process import main; main()"

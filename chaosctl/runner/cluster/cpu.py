@@ -20,14 +20,14 @@ from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from chaosctl.analysis.history.event_types.runner import CpuUsed
 from chaosctl.experiment.pattern_model import CpuTable
 from chaosctl.faults.network.link import MessageInTransit
 from chaosctl.faults.network.network import Delivery, Network
+from chaosctl.recording.event_types.runner import CpuUsed
 from chaosctl.runner.cluster.maelstrom_services import Service
 from chaosctl.runner.cluster.members import INIT_CLIENT, Members
 from chaosctl.runner.cluster.router import Envelope, Router, RoutingFields
-from chaosctl.runner.recording.journal import Journal
+from chaosctl.runner.journaling.journal import Journal
 from chaosctl.runner.runtimes.runtime import Runtime, TimerHandle
 from chaosctl.support.units import NS_PER_MS, to_ns
 

@@ -9,11 +9,11 @@ from functools import partial
 
 import msgspec
 
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.experiment.model import ScriptStep
 from chaosctl.faults.control import Control
 from chaosctl.faults.network.labelled import LabelledMessage
 from chaosctl.faults.triggers import Trigger
+from chaosctl.recording.records import EventRow
 from chaosctl.runner.workloads.clients import Clients
 from chaosctl.runner.workloads.workload import Workload
 from chaosctl.support.units import to_ns

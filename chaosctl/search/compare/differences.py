@@ -11,11 +11,11 @@ from itertools import combinations
 from statistics import median
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.measurements import REGION_PREFIX, MetricKey
-from chaosctl.analysis.history.files.search_documents import ComparedMetric, Difference
 from chaosctl.analysis.history.phases import ALL, FAULTS
 from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.experiment.model import SIDES
+from chaosctl.recording.files.measurements import REGION_PREFIX, MetricKey
+from chaosctl.recording.files.search_documents import ComparedMetric, Difference
 from chaosctl.search.compare import Column, ColumnResult
 from chaosctl.search.seed_job import median_upper_bound
 from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_needed

@@ -13,11 +13,11 @@ from statistics import fmean
 
 import msgspec
 
-from chaosctl.analysis.history.files.search_documents import Series
 from chaosctl.analysis.history.phases import Phases, side_label
-from chaosctl.analysis.history.spans import Span
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
+from chaosctl.recording.files.search_documents import Series
+from chaosctl.recording.spans import Span
 from chaosctl.runner.result import RunResult
 
 MAX_WINDOWS = 60

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.files.folder import SCHEMA_VERSION, safe_join, write_text
-from chaosctl.analysis.history.files.search_documents import Confirmation, RunSize, ShrinkDocument
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.files.folder import SCHEMA_VERSION, safe_join, write_text
+from chaosctl.recording.files.search_documents import Confirmation, RunSize, ShrinkDocument
+from chaosctl.recording.recording import Recording
 from chaosctl.runner.causes import prove_causes
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from typing import Any
 
-from chaosctl.analysis.history.files.search_documents import BeforeAndAfter
 from chaosctl.experiment.model import GENERATED, Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import TomlTable, short_toml_text
+from chaosctl.recording.files.search_documents import BeforeAndAfter
 
 
 def removed_entries(original: Experiment, shrunk: Experiment) -> dict[str, list[str]]:

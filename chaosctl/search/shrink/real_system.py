@@ -9,10 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from chaosctl.analysis.history.files.findings import Verdict, VerdictDocument
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.recording.files.findings import Verdict, VerdictDocument
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.slow_motion import run_slow_enough

@@ -14,14 +14,14 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, cycle, islice
 from math import ceil
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.files.findings import Verdict
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment, ScriptStep
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Range
 from chaosctl.node.seeds import random_stream
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.files.findings import Verdict
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.kept_thresholds import forbids_damage

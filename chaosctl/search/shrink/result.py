@@ -5,9 +5,9 @@ import time
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from chaosctl.analysis.history.files.findings import Evidence, VerdictDocument
-from chaosctl.analysis.history.files.search_documents import RunSize
 from chaosctl.experiment.model import Experiment
+from chaosctl.recording.files.findings import Evidence, VerdictDocument
+from chaosctl.recording.files.search_documents import RunSize
 from chaosctl.runner.plan import make_plan
 
 MAX_FACTS = 7

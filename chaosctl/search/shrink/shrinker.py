@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.findings import VerdictDocument
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.gravity import Gravity, by_gravity, gravity_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import judge_in_simulation

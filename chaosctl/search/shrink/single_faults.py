@@ -9,7 +9,6 @@ from itertools import combinations
 from typing import Any, cast
 
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.fault_table import fault_names
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import Range
@@ -17,6 +16,7 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Operator
 from chaosctl.faults.partition import PHRASE_BY_SHAPE, Partition
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 TARGET_KEYS = ("target", "source", "dest", "groups", "shape")

@@ -19,15 +19,15 @@ from itertools import product
 from random import Random
 from typing import Any, TypeVar
 
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.experiment.fault_table import FaultTable, Match
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Constant, Experiment, LinkRule, NetworkTable, ScriptStep, WorkloadTable, is_client
 from chaosctl.experiment.values import Range
 from chaosctl.faults.link_faults import Delay, Duplicate, LinkFault, Loss
 from chaosctl.faults.network.effect import Effect
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import MessageRow
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.search.shrink.edits import with_script
 from chaosctl.support.units import NS_PER_S, to_ns

@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import toml_text
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import record_in_memory

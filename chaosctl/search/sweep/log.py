@@ -6,9 +6,9 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.analysis.history.files.folder import safe_join
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.recording.files.folder import safe_join
 from chaosctl.search.seed_job import SeedResult
 from chaosctl.search.swarm import fixed_keys_of
 from chaosctl.search.sweep import SweepOptions

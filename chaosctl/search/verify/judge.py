@@ -8,11 +8,11 @@ from typing import Any, NamedTuple, Self
 
 from chaosctl.analysis.checks import load_check
 from chaosctl.analysis.checks.check import Timing, timing_of
-from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
-from chaosctl.analysis.history.events import EventName, names_read
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.checking import checks_of_prefix, run_check
 from chaosctl.analysis.verdict.result import Verdict
+from chaosctl.recording.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
+from chaosctl.recording.events import EventName, names_read
+from chaosctl.recording.recording import Recording
 from chaosctl.search.verify.observations import NodeObservation
 from chaosctl.search.verify.scope import BoundedSystem
 

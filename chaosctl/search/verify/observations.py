@@ -9,13 +9,13 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
-from chaosctl.analysis.history.files.recorder import Recorder
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.event_types.runner import Died, Exited, Killed, Ready, RunnerEvent, Started
+from chaosctl.recording.files.recorder import Recorder
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import EventRow
 from chaosctl.runner.cluster.listener import EventReport
 from chaosctl.runner.cluster.members import INIT_CLIENT
 from chaosctl.runner.cluster.router import Envelope, decode_header, decode_object

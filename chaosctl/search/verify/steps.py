@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.recording.files.search_documents import Step
 from chaosctl.runner.cluster.router import decode_envelope
 from chaosctl.search.verify.inputs import RESTART, SYNC, Input, is_message, timer_index, with_crash_points
 from chaosctl.search.verify.live import delivery_of

@@ -12,8 +12,8 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
-from chaosctl.analysis.history.event_types.runner import FileStepSeen
 from chaosctl.node.file_points import NUMBER, FileStep
+from chaosctl.recording.event_types.runner import FileStepSeen
 
 MIN_FAMILY = 6
 """If this many file names have the same length and depth, `FileNames` takes them for generated names."""

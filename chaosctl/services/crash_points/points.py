@@ -7,14 +7,14 @@ call, and "post" just after it (node/file_points.py).
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import FileStepSeen
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.node.file_points import FileStep
+from chaosctl.recording.event_types.runner import FileStepSeen
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.services.crash_points.chain import ANY_MOMENT, CLEAN_STOP, CrashChain, PlannedCrash
 
 

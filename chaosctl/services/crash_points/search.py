@@ -16,12 +16,12 @@ from functools import cached_property
 from itertools import product
 from random import Random
 
-from chaosctl.analysis.history.event_types.runner import StepEnded, WritesUnseen, WriteTorn
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.event_types.runner import StepEnded, WritesUnseen, WriteTorn
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.services.crash_points.chain import ANY_MOMENT, CLEAN_STOP, CrashChain, PlannedCrash
 from chaosctl.services.crash_points.coverage import PointCoverage
 from chaosctl.services.crash_points.file_names import FileNames

@@ -11,9 +11,9 @@ checks judge that like any other restart.
 from collections.abc import Callable
 from itertools import count
 
-from chaosctl.analysis.history.event_types.runner import CommandFailed
 from chaosctl.node.messages import Act
-from chaosctl.runner.recording.clock import POLL_NS
+from chaosctl.recording.event_types.runner import CommandFailed
+from chaosctl.runner.journaling.clock import POLL_NS
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.adapter.driver import Instructions
 from chaosctl.services.experiment.model import ActionTable, ServiceExperiment

@@ -5,8 +5,8 @@ looks bad gets longer. This module only waits, and the check `majority-goes-on` 
 """
 
 from chaosctl.analysis.history.majorities import FAULT_ONSET_NS, ClusterState
-from chaosctl.analysis.history.records import Operation
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.records import Operation
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.runner.workloads.workload import Invocation
 from chaosctl.services.experiment.connections import failover_peers

@@ -26,8 +26,8 @@ from chaosctl.faults.node_faults import Crash, Operator
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.file_points import RECOVERY, STOP
+from chaosctl.runner.journaling.clock import POLL_NS
 from chaosctl.runner.prober import PARALLEL_PROBES
-from chaosctl.runner.recording.clock import POLL_NS
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.deployment.majority import Majority
 from chaosctl.services.deployment.sole_copy import SoleCopy

@@ -12,11 +12,11 @@ n1 and n3 are a majority, which promises to have every acknowledged write. Only 
 The code calls n1 a *laggard*, because it misses the writes, and n2 a *witness*, because it has seen them.
 """
 
-from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.pattern import majority as majority_size
+from chaosctl.recording.event_types.runner import NotTried
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.deployment.majority import Majority

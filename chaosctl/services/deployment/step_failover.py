@@ -9,13 +9,13 @@ This module only waits. A service need not fail over at all, so no check reads w
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import FailoverAwaited
 from chaosctl.analysis.history.majorities import FAULT_ONSET_NS
-from chaosctl.analysis.history.records import Operation
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.targets import target_names
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
+from chaosctl.recording.event_types.runner import FailoverAwaited
+from chaosctl.recording.records import Operation
 from chaosctl.runner.recovery import MIN_REPORTED_WAIT_NS
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.runner.workloads.workload import Invocation, Key

@@ -8,13 +8,13 @@ the other nodes have reacted. We steer them through three methods of `Schedule`:
 - `end` ends a fault that has no timer.
 """
 
-from chaosctl.analysis.history.event_types.runner import NotTried
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Operator, Pause
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.plan import PlannedFault
 from chaosctl.faults.schedule import Schedule
+from chaosctl.recording.event_types.runner import NotTried
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.deployment.majority import Majority

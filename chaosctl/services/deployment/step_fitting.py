@@ -7,7 +7,6 @@ keys behaves in the same way. What this machine cannot do, such as a power cut, 
 
 from itertools import product
 
-from chaosctl.analysis.history.event_types.runner import FaultLengthened, NotTried
 from chaosctl.experiment.fault_table import POWER_CUT, FaultTable
 from chaosctl.experiment.targets import Target, target_names
 from chaosctl.experiment.values import Range
@@ -15,6 +14,7 @@ from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.network.link import LinkEnds
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
+from chaosctl.recording.event_types.runner import FaultLengthened, NotTried
 from chaosctl.runner.subjects.deployment import Parts
 from chaosctl.services.deployment.leaders import Leaders
 from chaosctl.services.experiment.connections import transport_of

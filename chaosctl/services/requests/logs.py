@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trio
 
-from chaosctl.analysis.history.files.folder import read_log_tail
+from chaosctl.recording.files.folder import read_log_tail
 from chaosctl.runner.cluster.members import Members
 from chaosctl.support.errors import RunError
 from chaosctl.support.text import printable

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import msgspec
 import trio
 
-from chaosctl.analysis.history.records import Operation
+from chaosctl.recording.records import Operation
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.runtimes.supervisor import REQUEST_FILE_PREFIX
 from chaosctl.runner.workloads.clients import Clients

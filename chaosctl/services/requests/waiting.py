@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.verdict.liveness import MIN_DELAY_SHARE
 from chaosctl.analysis.verdict.machine import lost_to_delays_ns
-from chaosctl.runner.recording.clock import RunClock
+from chaosctl.runner.journaling.clock import RunClock
 from chaosctl.support.units import NS_PER_MS
 
 MIN_INTERVAL_NS = 100 * NS_PER_MS

@@ -12,8 +12,8 @@ from textwrap import dedent, indent
 import pytest
 
 import chaosctl
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.node.variables import MAX_VARIABLES_BYTES
+from chaosctl.recording.files.stored_run import read_run
 from tests.cli.commands import ON_PROCESSES, run_chaosctl
 
 TOY = """

@@ -11,8 +11,8 @@ recorded.
 import pytest
 
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, MessageLog, Reported, Sent, Succeeded
-from chaosctl.analysis.history.records import EventRow, MessageRow
 from chaosctl.analysis.verdict.coverage import coverage_gaps
+from chaosctl.recording.records import EventRow, MessageRow
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 FAULT_START_MS = 1000

@@ -15,9 +15,9 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.importing.formats import imported_run_info
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import Operation
 
 KEYS = 5
 MAX_WRITES_PER_KEY = 16

@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 from hypothesis import strategies as st
 
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
-from chaosctl.analysis.history.records import Operation
 from chaosctl.analysis.metrics import load
 from chaosctl.analysis.metrics.metric import Observed
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
+from chaosctl.recording.files.measurements import MeasuredMetric, RunMetrics
+from chaosctl.recording.records import Operation
 from tests.analysis.metrics.run_builder import GRACE_MS, MS, RunBuilder
 
 END_MS = 6000

@@ -6,10 +6,10 @@ last one has ended. Times are in ms.
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.metrics.clients import availability_windows
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
+from chaosctl.recording.calls import workload_calls
 from chaosctl.support.units import NS_PER_S
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.analysis.metrics.startup import find_startup
+from chaosctl.recording.calls import workload_calls
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 UNAVAILABLE = "fail:temporarily-unavailable"

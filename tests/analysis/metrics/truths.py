@@ -10,11 +10,11 @@ from typing import NamedTuple
 import pytest
 from hypothesis import strategies as st
 
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.analysis.metrics import load
 from chaosctl.analysis.metrics.metric import Observed
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
+from chaosctl.recording.files.measurements import MeasuredMetric, RunMetrics
 from tests.analysis.metrics.run_builder import END_MS, GRACE_MS, RunBuilder
 
 REPAIR_MS = END_MS - GRACE_MS

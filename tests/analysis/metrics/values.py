@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.files.measurements import MeasuredValue
+from chaosctl.recording.files.measurements import MeasuredValue
 from tests.analysis.metrics.run_builder import RunBuilder
 
 

@@ -1,10 +1,10 @@
 """Judges recordings that are built by hand."""
 
 from chaosctl.analysis import checks
-from chaosctl.analysis.history.files.measurements import RunMetrics
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.experiment.model import ExpectTable
+from chaosctl.recording.files.measurements import RunMetrics
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 SAFETY = "election-safety"

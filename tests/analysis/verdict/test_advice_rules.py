@@ -5,8 +5,8 @@ The load lasts 8 s, and the grace period 2 s. Times are in ms.
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.verdict import advice
+from chaosctl.recording.calls import calls_of
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.analysis.verdict.runner_events import GROWING_QUEUE, NS, cpu_used

@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue
 from chaosctl.experiment.model import ExpectTable, Threshold
+from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.judging import SAFETY, verdict_of
 from tests.analysis.verdict.runner_events import GROWING_QUEUE, machine_busy

@@ -4,9 +4,9 @@ from itertools import combinations_with_replacement
 
 import pytest
 
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
+from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.runner_events import machine_busy
 

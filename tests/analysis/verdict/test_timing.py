@@ -9,11 +9,11 @@ import re
 
 import pytest
 
-from chaosctl.analysis.history.files.measurements import RunMetrics
-from chaosctl.analysis.history.recording import flatten_info
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.validation.options import duration_options
+from chaosctl.recording.files.measurements import RunMetrics
+from chaosctl.recording.recording import flatten_info
+from chaosctl.recording.records import EventRow
 from chaosctl.runner.search_runs import judge_in_simulation
 from chaosctl.search import baseline
 from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 
 from chaosctl.analysis import checks
-from chaosctl.analysis.history.files.measurements import MeasuredMetric, MeasuredValue
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.model import ExpectTable, Threshold
+from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue
 from tests.analysis.checks.recording_builder import END_MS, MS, RecordingBuilder
 from tests.analysis.verdict.judging import SAFETY, assert_documented_and_unknown_without_data, verdict_of
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.plan.trials import default_plan
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.services.servers.system import load_system
 from tests.services.requests.experiments import EXAMPLES
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.services.linux.scenario_network import isolating_scenarios, network_for_iteration
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.runs import explore, require, run_chaosctl

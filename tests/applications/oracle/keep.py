@@ -9,8 +9,8 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.exploration import read_search
+from chaosctl.recording.files.stored_run import read_run
 
 FOLDER = Path(__file__).with_name("recorded")
 EVENTS = ("warmed_up", "reference_run_ended", "restart_observed", "trial_ended")

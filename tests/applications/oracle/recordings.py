@@ -9,8 +9,6 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from chaosctl.analysis.history.recording import ContractInfo, Recording
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications.experiment.trials import (
     ANOTHER_USER,
     ITSELF,
@@ -35,6 +33,8 @@ from chaosctl.applications.records.trials import (
 from chaosctl.applications.records.warm_up import KnownEffect, KnownRequest, KnownService, UsualMessage, WarmUp
 from chaosctl.applications.reference.cells import Flattener
 from chaosctl.applications.reference.rows import change_of
+from chaosctl.recording.recording import ContractInfo, Recording
+from chaosctl.recording.records import EventRow
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 NOW_S = 1_800_000_000

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from chaosctl import applications
-from chaosctl.analysis.history.files.log_files import read_rows
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.applications import oracle
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.rules.endings import TrialAnalysis
 from chaosctl.applications.oracle.rules.invariants import TOO_MUCH, changes_match_an_ending
 from chaosctl.applications.oracle.verdict.causes import suspect_of
 from chaosctl.applications.oracle.wording.differences import cell_text
+from chaosctl.recording.files.log_files import read_rows
+from chaosctl.recording.records import EventRow
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.applications.oracle.keep import FOLDER
 

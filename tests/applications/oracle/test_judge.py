@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from chaosctl.analysis.history.event_types import MalformedEventError
 from chaosctl.applications.oracle.judge import judge_trial, judge_trials
 from chaosctl.applications.records.trials import Answer, InDoubt, Outage, ReferenceRun
 from chaosctl.applications.records.warm_up import KnownEffect, KnownRequest
 from chaosctl.applications.reference.cells import Flattener
 from chaosctl.applications.reference.redaction import Redactor
 from chaosctl.applications.reference.rows import new_effect
+from chaosctl.recording.event_types import MalformedEventError
 from tests.applications.oracle.recordings import (
     CANCEL,
     CONFLICT,

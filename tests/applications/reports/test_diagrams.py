@@ -1,6 +1,5 @@
 """The request of a trial as a sequence diagram, and the page of an exploration. Times are in milliseconds."""
 
-from chaosctl.analysis.history.files.folder import write_json
 from chaosctl.applications.records.encoding import to_plain
 from chaosctl.applications.records.exploration import (
     EXPLORATION_FILE,
@@ -12,6 +11,7 @@ from chaosctl.applications.records.exploration import (
 )
 from chaosctl.applications.records.flow import trial_flow
 from chaosctl.applications.records.trials import StackFrame
+from chaosctl.recording.files.folder import write_json
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.request import diagram_of_request
 from tests.applications.oracle.recordings import RACE, RESET, table_of, trial_with

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.origin import read_origin
+from chaosctl.recording.files.origin import read_origin
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.process_tree import parent_of
 from tests.applications.search.till import (

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.folder import EVENTS_FILE, HISTORY_FILE
 from chaosctl.applications.records.exploration import read_search
+from chaosctl.recording.files.folder import EVENTS_FILE, HISTORY_FILE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.process_tree import descendants, signal_tree
 from tests.applications.search.till import (

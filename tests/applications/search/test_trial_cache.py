@@ -6,9 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.follow_up.more_references import TrialCache
 from chaosctl.applications.oracle.judge import judge_trials
@@ -17,6 +14,9 @@ from chaosctl.applications.search.local_instance import LocalInstance
 from chaosctl.applications.search.pool import WorkerPool
 from chaosctl.applications.search.protocol import Finish, InstanceEnded, RunTrial, TrialDone, UseTrialCache, job_for
 from chaosctl.applications.search.worker import Duty, TrialResult, Worker
+from chaosctl.recording.event_types.runner import ProgramsRestarted
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import read_run
 from tests.applications.oracle.recordings import table_of
 from tests.applications.search.till import TILL, write_till
 

@@ -5,11 +5,11 @@ from queue import SimpleQueue
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.execution.warm_up.warm_up import WarmUpCache
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.search.local_instance import LocalInstance
 from chaosctl.applications.search.protocol import Finish, InstanceEnded, ReadyForTrials, UseWarmUpCache, job_for
+from chaosctl.recording.files.stored_run import read_run
 from tests.applications.search.till import write_till
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeout(900)]

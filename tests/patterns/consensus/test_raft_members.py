@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
+from chaosctl.recording.calls import workload_calls
 from tests.patterns.runs import sent_messages, with_faults
 
 CLUSTER = """

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.html import page
 
 

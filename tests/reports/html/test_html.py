@@ -14,10 +14,10 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.color import Color
 
-from chaosctl.analysis.history.files.stored_run import StoredRun
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import Operation
 from chaosctl.cli.report import report
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import Operation
 from tests.analysis.metrics.run_builder import RunBuilder, make_run_info
 from tests.reports.conftest import CUT_OFF
 from tests.reports.samples import failed_run

@@ -5,8 +5,8 @@ from collections import defaultdict
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.cli.running import run_one
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.states import states_at
 from chaosctl.reports.sequence.threads import TracedMessage

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.analysis.history.order import body_of
 from chaosctl.cli.app import app
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.sequence.of_run import trace_of
 from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.trace import MAX_ROWS, step_sentence

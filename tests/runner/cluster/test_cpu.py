@@ -6,11 +6,11 @@
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_on_processes
 from chaosctl.support.errors import BadInput

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.experiment.load import load
+from chaosctl.recording.calls import calls_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 from tests.runner.cluster import asks_service

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from chaosctl.analysis.history.event_types.runner import Died, Exited, Started
+from chaosctl.recording.event_types.runner import Died, Exited, Started
 from chaosctl.runner.cluster.members import Members
 from chaosctl.runner.runtimes import delays
 from chaosctl.support.units import NS_PER_S

@@ -9,10 +9,10 @@ import signal
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details import tables
 from chaosctl.runner.cluster import members
-from chaosctl.runner.recording.journal import MAX_RECORDED_PROBLEMS
+from chaosctl.runner.journaling.journal import MAX_RECORDED_PROBLEMS
 from chaosctl.runner.runtimes.processes import Processes
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S

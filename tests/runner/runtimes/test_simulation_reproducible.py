@@ -13,10 +13,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from chaosctl.analysis.history.files.recorder import Recorder
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.faults.row import encode_fault
+from chaosctl.recording.files.recorder import Recorder
 from chaosctl.runner.assembly import assemble
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan

@@ -3,11 +3,11 @@
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS
+from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink.reduction import Reduction
 from chaosctl.search.swarm import offers_of

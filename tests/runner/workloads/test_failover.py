@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of, workload_calls
+from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.support.units import NS_PER_S
 
 RAFT = """

@@ -7,10 +7,10 @@ from statistics import mean, variance
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of, workload_calls
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import WorkloadTable
 from chaosctl.experiment.toml.dump import dump
+from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.workloads.arrivals import arrival_times
 from chaosctl.support.errors import BadInput

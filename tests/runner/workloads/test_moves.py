@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of, workload_calls
+from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.search.shrink.single_messages import script_of
 from chaosctl.support.units import NS_PER_S
 

@@ -1,6 +1,6 @@
 """Builds comparisons from made-up results, without running anything."""
 
-from chaosctl.analysis.history.files.search_documents import LabelPart
+from chaosctl.recording.files.search_documents import LabelPart
 from chaosctl.search.compare import Column, ColumnResult, Comparison
 from tests.conftest import SHORT_PAXOS, plan_of
 

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.search_documents import label_text
 from chaosctl.analysis.metrics.clients import Window
 from chaosctl.cli.app import app
+from chaosctl.recording.files.search_documents import label_text
 from chaosctl.reports.searches.compare_text import render, render_markdown
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation

@@ -12,10 +12,10 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.history.files.findings import CheckResult, Verdict, VerdictDocument
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.recording.files.findings import CheckResult, Verdict, VerdictDocument
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import Budget, ShrinkResult, save, shrink

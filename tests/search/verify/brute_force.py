@@ -6,8 +6,8 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.events import node_events
-from chaosctl.analysis.history.files.search_documents import Step
+from chaosctl.recording.events import node_events
+from chaosctl.recording.files.search_documents import Step
 from chaosctl.search.verify.live import LiveRun
 from tests.search.verify.conftest import search_of
 

@@ -18,7 +18,7 @@ async def on_ping(self, ping: Ping):
 
 CHECK = """
 from chaosctl import passed, violated
-from chaosctl.analysis.history.events import node_events
+from chaosctl.recording.events import node_events
 
 class Own:
     needs = ()

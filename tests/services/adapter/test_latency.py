@@ -6,8 +6,8 @@ arithmetic, so a slow machine cannot break them.
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.running import run_one
+from chaosctl.recording.calls import workload_calls
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.units import NS_PER_MS
 

@@ -8,10 +8,10 @@ import psutil
 import pytest
 
 from chaosctl.analysis.history.downtimes import own_exits
-from chaosctl.analysis.history.event_types.runner import CommandFailed
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.cli.running import run_one
+from chaosctl.recording.event_types.runner import CommandFailed
+from chaosctl.recording.events import events_of
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_S

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from chaosctl.analysis.history.records import Operation
+from chaosctl.recording.records import Operation
 from chaosctl.services.deployment.preflight import WorkloadPreflight
 from chaosctl.support.errors import RunError
 from tests.conftest import plan_of

@@ -1,6 +1,6 @@
 """The copy of a project that a container gets leaves out the results, wherever `--results` puts them."""
 
-from chaosctl.analysis.history.files.folder import create_run_folder
+from chaosctl.recording.files.folder import create_run_folder
 from chaosctl.services.deployment.setup import results_folders_around
 
 STARTED = "2026-07-01T12:00:00Z"

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.cli.running import run_one
+from chaosctl.recording.calls import calls_of
 from chaosctl.reports.details.rejections import undeclared_status_hints
 from chaosctl.runner.planning import load_plan
 from tests.conftest import skip_at_end

@@ -10,13 +10,13 @@ import pytest
 import tomli
 import typer
 
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.cli.validate import validate
 from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
+from chaosctl.recording.calls import calls_of
 from chaosctl.reports.details.limits import not_tried, untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan

@@ -6,8 +6,8 @@ operations that the experiment lists decide the workload and the checks.
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
 from chaosctl.cli.running import run_one
+from chaosctl.recording.calls import workload_calls
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan

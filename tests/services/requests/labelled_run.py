@@ -3,9 +3,9 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.cli.running import run_one
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.records import MessageRow
 from chaosctl.runner.planning import load_plan
 
 EXPERIMENT = """name = "labels"

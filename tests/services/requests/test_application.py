@@ -6,8 +6,8 @@ In an experiment, `effects` list the requests that left a trace, and `pending` c
 
 import pytest
 
-from chaosctl.analysis.history.calls import calls_of, workload_calls
 from chaosctl.cli.running import run_one
+from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden

@@ -2,10 +2,10 @@
 
 import pytest
 
-from chaosctl.analysis.history.calls import workload_calls
-from chaosctl.analysis.history.event_types.runner import RateChosen
-from chaosctl.analysis.history.events import events_of
 from chaosctl.cli.running import run_one
+from chaosctl.recording.calls import workload_calls
+from chaosctl.recording.event_types.runner import RateChosen
+from chaosctl.recording.events import events_of
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import RunError

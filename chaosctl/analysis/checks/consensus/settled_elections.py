@@ -18,12 +18,6 @@ from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, NamedLeaders
 from chaosctl.analysis.history.damaged_files import damaged_nodes
 from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.event_types.consensus import (
-    LeaderAnswer,
-    LeaderClaim,
-    LeaderSeen,
-)
-from chaosctl.analysis.history.events import events_of, node_events
 from chaosctl.analysis.history.leadership import (
     LeaderChange,
     known_until_ns,
@@ -32,10 +26,16 @@ from chaosctl.analysis.history.leadership import (
     terms_of,
     view_changes,
 )
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.event_types.consensus import (
+    LeaderAnswer,
+    LeaderClaim,
+    LeaderSeen,
+)
+from chaosctl.recording.events import events_of, node_events
+from chaosctl.recording.recording import Recording
 
 
 class LeaderInTheEnd:

@@ -16,12 +16,12 @@ from chaosctl.analysis.checks.consistency.replicas import read_summary
 from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.event_types.storage import Discarded, Stored
-from chaosctl.analysis.history.events import events_of, incarnation_of, json_key
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.registers import KeyValue
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.storage import Discarded, Stored
+from chaosctl.recording.events import events_of, incarnation_of, json_key
+from chaosctl.recording.recording import Recording
 
 
 class DiscardedForGood:

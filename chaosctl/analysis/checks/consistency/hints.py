@@ -19,12 +19,12 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
-from chaosctl.analysis.history.event_types.storage import HandedBack
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import MessageRow
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.result import CheckResult, overdue, passed
+from chaosctl.recording.event_types.storage import HandedBack
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import MessageRow
 from chaosctl.support.units import NS_PER_S
 
 HANDOFF_MARGIN = 1.5

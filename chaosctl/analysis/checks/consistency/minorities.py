@@ -16,12 +16,12 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.evidence import client_name, operation_evidence
 from chaosctl.analysis.checks.needs import Sent
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.phases import fault_periods
 from chaosctl.analysis.history.quorums import quorum_at
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import load_key, not_applicable
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 

@@ -28,10 +28,10 @@ from chaosctl.analysis.checks.evidence import call_text, count_text, operation_e
 from chaosctl.analysis.checks.linearizability.models import KeyValue, Model, Register
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.values import hashable
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Damage, passed, violated
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording
 
 READS = ("read", "get")
 

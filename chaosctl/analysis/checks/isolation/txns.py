@@ -16,8 +16,8 @@ from typing import Any, Literal, TypeGuard
 
 from chaosctl.analysis.checks.evidence import value_text
 from chaosctl.analysis.checks.values import hashable
-from chaosctl.analysis.history.calls import Call, calls_of
-from chaosctl.analysis.history.recording import Recording
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 
 Key = Hashable

@@ -35,10 +35,10 @@ from chaosctl.analysis.checks.linearizability.shrink import (
     shrink,
     valid_answers,
 )
-from chaosctl.analysis.history.calls import Call
-from chaosctl.analysis.history.files.findings import Counterexample, LinearizationStep
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, violated
+from chaosctl.recording.calls import Call
+from chaosctl.recording.files.findings import Counterexample, LinearizationStep
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
 
 MAX_SHOWN_OPERATIONS = 7

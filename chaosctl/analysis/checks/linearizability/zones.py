@@ -30,7 +30,7 @@ import msgspec
 
 from chaosctl.analysis.checks.linearizability.plan import ObjectOperation
 from chaosctl.analysis.checks.linearizability.search import LinearizationResult
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
 
 Conflict = tuple[ObjectOperation, ...]

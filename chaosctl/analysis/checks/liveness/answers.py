@@ -13,12 +13,12 @@ from chaosctl.analysis.checks.liveness.ignored_requests import (
     report_ignored_requests,
 )
 from chaosctl.analysis.checks.needs import Reportable, Sent
-from chaosctl.analysis.history.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
-from chaosctl.analysis.history.event_types.storage import AnsweredEarly
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import too_few_operations
 from chaosctl.analysis.verdict.result import Anomaly, CheckResult, Evidence, passed, violated
+from chaosctl.recording.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
+from chaosctl.recording.event_types.storage import AnsweredEarly
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 
 MIN_IGNORED_REQUESTS = 3
 """`Answers` fails only if one node has ignored at least this many requests."""

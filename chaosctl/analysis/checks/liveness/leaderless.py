@@ -17,12 +17,12 @@ from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.history.leadership import terms_of
 from chaosctl.analysis.history.majorities import ClusterState
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import first_tries
 from chaosctl.analysis.verdict.advice import longer_recovery_advice
 from chaosctl.analysis.verdict.liveness import as_suspected, suspected_on_busy_machine
 from chaosctl.analysis.verdict.result import CheckResult, violated
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.recording import Recording
 
 
 @dataclass

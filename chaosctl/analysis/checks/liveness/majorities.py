@@ -21,13 +21,13 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.liveness.absences import judge_store, single_points_of_failure
 from chaosctl.analysis.checks.liveness.leaderless import judge_election, longest_leaderless_first_try_ns
 from chaosctl.analysis.checks.needs import CompleteRun
-from chaosctl.analysis.history.event_types.runner import PastNetwork
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed
+from chaosctl.recording.event_types.runner import PastNetwork
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 
 
 class MajorityGoesOn:

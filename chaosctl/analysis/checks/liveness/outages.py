@@ -17,13 +17,9 @@ through n1 still time out then:
 
 from statistics import median
 
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
-from chaosctl.analysis.history.events import events_of
 from chaosctl.analysis.history.overloads import overloads_of
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.advice import (
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,
@@ -33,6 +29,10 @@ from chaosctl.analysis.verdict.advice import (
 )
 from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, untested
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 
 MAX_SHOWN_OPERATIONS = 6

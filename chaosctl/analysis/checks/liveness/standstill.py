@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import Evidence
 from chaosctl.faults.row import FaultRow
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 

@@ -13,13 +13,13 @@ from chaosctl.analysis.history.balances import (
     replays_of,
     unit_of,
 )
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.event_types.transactions import AcceptedTransfer, Began, Committed, Effects, StepRefused
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.transactions import branches_of, transactions_of, transfer_id_of
 from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.transactions import AcceptedTransfer, Began, Committed, Effects, StepRefused
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 
 MAX_SHOWN_ACCOUNTS = 4
 

@@ -28,15 +28,6 @@ from chaosctl.analysis.history.deliveries import (
     final_message_states,
     lost_messages,
 )
-from chaosctl.analysis.history.event_types.runner import ServerStarted, Started
-from chaosctl.analysis.history.event_types.transactions import (
-    DeadLettered,
-    MessageEvent,
-    MessageStored,
-    Redelivered,
-)
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
 from chaosctl.analysis.verdict.result import (
@@ -52,6 +43,15 @@ from chaosctl.analysis.verdict.result import (
 )
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.recording.event_types.runner import ServerStarted, Started
+from chaosctl.recording.event_types.transactions import (
+    DeadLettered,
+    MessageEvent,
+    MessageStored,
+    Redelivered,
+)
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 

@@ -23,9 +23,11 @@ from chaosctl.analysis.history.balances import (
     transfer_calls,
     uses_database_server,
 )
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.event_types.transactions import (
+from chaosctl.analysis.history.transactions import Branch, branches_of
+from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.recording.calls import Call
+from chaosctl.recording.event_types.transactions import (
     Aborted,
     Committed,
     Damaged,
@@ -33,10 +35,8 @@ from chaosctl.analysis.history.event_types.transactions import (
     Prepared,
     TransactionEvent,
 )
-from chaosctl.analysis.history.events import events_of, incarnation_of
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
-from chaosctl.analysis.history.transactions import Branch, branches_of
-from chaosctl.analysis.verdict.result import CheckResult, passed, violated
+from chaosctl.recording.events import events_of, incarnation_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 

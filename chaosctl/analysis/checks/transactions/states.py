@@ -21,12 +21,12 @@ from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
 from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.event_types import RecordedEvent
-from chaosctl.analysis.history.events import group_by_node, node_events
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.transactions import transfer_id_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.recording.event_types import RecordedEvent
+from chaosctl.recording.events import group_by_node, node_events
+from chaosctl.recording.recording import Recording
 
 
 class MonotoneStates:

@@ -21,12 +21,12 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from chaosctl.analysis.history.calls import Call, calls_of
 from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.events import json_key
 from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
+from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.events import json_key
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
 
 ONLY_KEY = ""

@@ -11,8 +11,6 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
 
-from chaosctl.analysis.history.calls import Call, calls_of, successful_calls
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -23,6 +21,8 @@ from chaosctl.analysis.history.visibility.accesses import (
     count_acknowledged_before,
     keyed_writes,
 )
+from chaosctl.recording.calls import Call, calls_of, successful_calls
+from chaosctl.recording.recording import Recording
 
 
 def compare_single_counter(recording: Recording) -> Visibility:

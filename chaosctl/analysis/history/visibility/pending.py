@@ -16,8 +16,8 @@ from dataclasses import replace
 from chaosctl.analysis.history.backlogs import is_backlog_draining
 from chaosctl.analysis.history.overloads import saturated_spans
 from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility.accesses import Visibility, Write, kept_somewhere, last_final_reads
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 DEFAULT_SETTLE_NS = NS_PER_S

@@ -11,9 +11,6 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
 
-from chaosctl.analysis.history.calls import calls_of, successful_calls
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.visibility.accesses import (
     ONLY_KEY,
     Read,
@@ -26,6 +23,9 @@ from chaosctl.analysis.history.visibility.accesses import (
     hashable_set,
     keyed_writes,
 )
+from chaosctl.recording.calls import calls_of, successful_calls
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -14,9 +14,6 @@ A store such as Dynamo keeps concurrent writes side by side as *siblings*, so a 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
 
-from chaosctl.analysis.history.calls import calls_of
-from chaosctl.analysis.history.recording import Recording
-from chaosctl.analysis.history.records import BEFORE_FIRST_ROW
 from chaosctl.analysis.history.registers import (
     is_key_value_pair,
     siblings_of,
@@ -36,6 +33,9 @@ from chaosctl.analysis.history.visibility.accesses import (
     vanished_writes,
 )
 from chaosctl.analysis.history.visibility.reported_losses import with_reported_losses
+from chaosctl.recording.calls import calls_of
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import BEFORE_FIRST_ROW
 
 
 def compare_key_value(recording: Recording) -> Visibility:

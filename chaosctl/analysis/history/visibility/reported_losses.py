@@ -7,9 +7,6 @@ write has replaced, and others which writes they have discarded from their log.
 from collections import defaultdict
 from collections.abc import Container, Hashable, Iterator
 
-from chaosctl.analysis.history.event_types.storage import Discarded, Replaced
-from chaosctl.analysis.history.events import events_of, json_key
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.registers import (
     CanonicalJson,
     KeyValue,
@@ -27,6 +24,9 @@ from chaosctl.analysis.history.visibility.accesses import (
     hashable_set,
     missed_by_final_reads,
 )
+from chaosctl.recording.event_types.storage import Discarded, Replaced
+from chaosctl.recording.events import events_of, json_key
+from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 
 

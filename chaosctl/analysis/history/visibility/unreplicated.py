@@ -12,8 +12,8 @@ from collections import defaultdict
 from dataclasses import replace
 
 from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.visibility.accesses import Read, Visibility, Write, hashable_set
+from chaosctl.recording.recording import Recording
 
 
 def with_unreplicated(recording: Recording, visibility: Visibility) -> Visibility:

@@ -19,13 +19,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.event_types.runner import UnavailableOperation
 from chaosctl.applications.execution.futile_waits import FutileWaits
 from chaosctl.applications.execution.harness import AFTERMATH_NS, Harness
 from chaosctl.applications.execution.injection.attempts import Attempts
 from chaosctl.applications.experiment.trials import FailoverTrial
 from chaosctl.applications.oracle.next_step import Wait, reason_to_wait
 from chaosctl.applications.records.trials import Observation, Outage, Trial, Waiting
+from chaosctl.recording.event_types.runner import UnavailableOperation
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.support.units import NS_PER_S, to_ns

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
 from chaosctl.applications.execution.client import MessageKind
 from chaosctl.applications.execution.follow_up.recovery import RecoveryCheck
 from chaosctl.applications.execution.harness import Harness, ObservedRun
@@ -18,6 +17,7 @@ from chaosctl.applications.execution.scenario.serial_order import SerialOrder
 from chaosctl.applications.execution.warm_up.replicas import Replicas
 from chaosctl.applications.records.trials import ReferenceRun
 from chaosctl.applications.reference.comparison import by_kind
+from chaosctl.recording.event_types.runner import ProgramsRestarted
 
 
 @dataclass

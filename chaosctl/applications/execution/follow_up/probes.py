@@ -12,11 +12,11 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import NamedTuple
 
-from chaosctl.analysis.history.event_types.runner import UnavailableOperation
 from chaosctl.applications.execution.harness import Harness, ObservedRun
 from chaosctl.applications.execution.scenario.playback import Diverged, ScenarioStep, WorkWait
 from chaosctl.applications.records.trials import Outage, Trial
 from chaosctl.applications.reference.behavior import ReferenceBehavior
+from chaosctl.recording.event_types.runner import UnavailableOperation
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.workloads.clients import BACKOFF_NS
 from chaosctl.services.requests.waiting import Unfinished, wait_for_work

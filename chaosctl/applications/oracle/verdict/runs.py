@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.liveness.outages import find_outage
-from chaosctl.analysis.history.files.stored_run import StoredRun
 from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.analysis.verdict.gap import BUSY_MACHINE
 from chaosctl.analysis.verdict.liveness import decide_overdue
@@ -17,6 +16,7 @@ from chaosctl.applications.oracle.judge import Judgement, judge_trials
 from chaosctl.applications.records.exploration import Search, SearchRun
 from chaosctl.applications.records.warm_up import WarmUp
 from chaosctl.applications.reference.behavior import ReferenceBehavior
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.services.experiment.application_model import ApplicationExpect
 
 GAPS_OF_PLAIN_RUNS = ("not-started/", "no-effect/", "incomplete", BUSY_MACHINE)

@@ -16,8 +16,6 @@ from fnmatch import fnmatchcase
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording, cached_per_recording
 from chaosctl.analysis.history.request_flow import CLIENT, Hop
 from chaosctl.applications.experiment.trials import DelayTrial, FailoverTrial, HoldTrial, RaceTrial
 from chaosctl.applications.oracle.wording.stacks import stacks_of
@@ -28,6 +26,8 @@ from chaosctl.applications.records.trials import MAX_TRIAL_MESSAGES, Trial
 from chaosctl.applications.records.warm_up import UsualMessage
 from chaosctl.applications.reference.table_names import is_among
 from chaosctl.faults.network.labelled import has_label
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.text import plural
 
 MAX_STATEMENTS = 8

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.applications.records.events import ResetTried, TrialEnded
 from chaosctl.applications.records.exploration import LoggedTrace
 from chaosctl.applications.records.trials import StackFrame, StackTrace, Trial
+from chaosctl.recording.events import events_of
+from chaosctl.recording.recording import Recording
 
 MAX_TRACES = 3
 

@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from functools import cached_property
 from itertools import takewhile
 
-from chaosctl.analysis.history.calls import Call
 from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.recording import Recording, RunInfo
-from chaosctl.analysis.history.spans import merge_spans
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.variables import VARIABLES_CHANGED
+from chaosctl.recording.calls import Call
+from chaosctl.recording.recording import Recording, RunInfo
+from chaosctl.recording.spans import merge_spans
 from chaosctl.reports.sequence.excerpt.scope import MARGIN_NS, ExcerptScope
 from chaosctl.reports.sequence.threads import Action, Emitted, Entry, TracedMessage
 from chaosctl.reports.sequence.tracing import entries_between

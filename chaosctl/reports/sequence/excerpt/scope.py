@@ -7,11 +7,11 @@ fault and the recovery.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from chaosctl.analysis.history.calls import Call, calls_of, workload_calls
-from chaosctl.analysis.history.files.findings import CheckResult, Evidence
 from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.recording import Recording
 from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.recording.calls import Call, calls_of, workload_calls
+from chaosctl.recording.files.findings import CheckResult, Evidence
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.milestones import Milestone, milestones_of
 from chaosctl.support.units import NS_PER_MS
 

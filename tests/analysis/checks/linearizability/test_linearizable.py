@@ -22,9 +22,9 @@ from chaosctl.analysis.checks.linearizability import search as linearizable_sear
 from chaosctl.analysis.checks.linearizability.linearizable import judge_objects, object_operations
 from chaosctl.analysis.checks.linearizability.models import Queue, Register
 from chaosctl.analysis.checks.linearizability.search import search
-from chaosctl.analysis.history.calls import calls_of
 from chaosctl.analysis.importing.formats import import_history
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.recording.calls import calls_of
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 

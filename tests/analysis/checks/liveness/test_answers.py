@@ -6,7 +6,7 @@
 
 import pytest
 
-from chaosctl.analysis.history.records import MessageRow
+from chaosctl.recording.records import MessageRow
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 
 RUN_LENGTH_MS = 20_000

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from chaosctl.analysis.history.effects import Contract, FinalReading, Reading
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.checking import judge_check
+from chaosctl.recording.records import EventRow
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 SECOND = 10**9

@@ -9,9 +9,9 @@ recorded.
 
 import pytest
 
-from chaosctl.analysis.history.records import EventRow
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.node.messages import RUNNER
+from chaosctl.recording.records import EventRow
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 OPTIONS = {"accounts": 3, "balance": 100}

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.wording.failovers import failover_remarks
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.runs import copy_example, run_trial
 

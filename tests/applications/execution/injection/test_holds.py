@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.oracle.judge import judge_trials
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.support.errors import ExitCode
 from tests.applications.execution.runs import LATE_WRITE, copy_example, hold, require, run_chaosctl, run_trial
 

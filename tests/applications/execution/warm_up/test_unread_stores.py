@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.events import ReferenceRunEnded, WarmedUp
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import read_run
 from tests.applications.execution.runs import explore, require, run_chaosctl
 from tests.services.requests.experiments import with_program
 

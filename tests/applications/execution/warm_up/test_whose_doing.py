@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.analysis.history.event_types.runner import ProgramsRestarted
-from chaosctl.analysis.history.events import events_of
-from chaosctl.analysis.history.files.stored_run import read_run
 from chaosctl.applications.records.events import ReferenceRunEnded, TrialEnded, WarmedUp
 from chaosctl.cli.running import run_one
+from chaosctl.recording.event_types.runner import ProgramsRestarted
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import ExitCode, RunError
 from tests.applications.execution.runs import LATE_WRITE, copy_example, require, run_trial

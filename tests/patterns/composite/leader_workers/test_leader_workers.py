@@ -9,12 +9,12 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from chaosctl.analysis.history.calls import successful_calls
 from chaosctl.node.clock import ForwardClock
 from chaosctl.node.role import Role
 from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
 from chaosctl.patterns.composite.leader_workers.protocol import LeaderWorkersOptions, SteppedDown, View
 from chaosctl.patterns.composite.leader_workers.table import TaskTable
+from chaosctl.recording.calls import successful_calls
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.units import to_ns
 from tests.conftest import Run, plan_of
