@@ -12,7 +12,7 @@ from statistics import fmean
 
 from benchmarks.rows import Row, Size, near
 from benchmarks.simulating import simulate
-from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.facts.visibility import visibility_of
 
 REPLICAS = 3
 

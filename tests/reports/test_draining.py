@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.history.downtimes import own_exits
+from chaosctl.analysis.facts.downtimes import own_exits
 from chaosctl.reports.summary.stops import drain_rows
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.search.baseline_real import measure

@@ -13,7 +13,7 @@ import re
 import pytest
 from rich.console import Console
 
-from chaosctl.analysis.history.request_flow import request_flow
+from chaosctl.analysis.facts.request_flow import request_flow
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS

@@ -11,7 +11,7 @@ from typing import Any, TypedDict, Unpack
 
 from chaosctl.analysis.checks.linearizability.models import OPERATIONS_WITH_RESULT
 from chaosctl.analysis.checks.values import hashable, to_json
-from chaosctl.analysis.history.registers import is_key_value_pair
+from chaosctl.analysis.facts.registers import is_key_value_pair
 from chaosctl.analysis.verdict.result import Evidence
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types import RecordedEvent

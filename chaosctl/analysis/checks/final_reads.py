@@ -11,7 +11,7 @@ reads that began after the last update count as final.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.findings import Overdue

@@ -8,7 +8,7 @@ unknown, with the advice to run longer if that may help, and otherwise to remove
 
 from typing import Protocol
 
-from chaosctl.analysis.history.named_leaders import named_leaders
+from chaosctl.analysis.facts.named_leaders import named_leaders
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_responses_clause
 from chaosctl.analysis.verdict.result import CheckResult, untested
 from chaosctl.recording.events import was_emitted

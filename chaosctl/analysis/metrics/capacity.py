@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import ClassVar
 
-from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.facts.overloads import overloads_of
+from chaosctl.analysis.facts.phases import PhaseName
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import CPU
 from chaosctl.recording.event_types.runner import CpuUsed

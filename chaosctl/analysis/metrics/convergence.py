@@ -4,7 +4,7 @@
     |---------------- at least ---------------|
     |---------------- at most --------------------------------------------------|
 
-For the values of a store, `history/visibility/` says which reads missed which writes. The lags of transfers, orders and
+For the values of a store, `facts/visibility/` says which reads missed which writes. The lags of transfers, orders and
 repairs come from the events of the nodes, and are exact.
 """
 
@@ -13,8 +13,8 @@ from collections import defaultdict
 from operator import attrgetter, itemgetter
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import Read, Write, missed_by_final_reads
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import Read, Write, missed_by_final_reads
 from chaosctl.analysis.metrics.consistency import WORKLOADS_WITH_CONCURRENT_READS
 from chaosctl.analysis.metrics.metric import (
     PHASES,

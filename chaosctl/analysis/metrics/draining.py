@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from chaosctl.analysis.history.drains import drains_of
+from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Observed
 from chaosctl.analysis.metrics.needs import CLIENTS, FAULT, SERVICE
 from chaosctl.recording.files.measurements import MeasuredValue

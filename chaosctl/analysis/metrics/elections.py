@@ -1,6 +1,6 @@
 """Leadership as the nodes reported it: elections, times with two leaders, and what old leaders wrote.
 
-Here, a *term* is the time in which one node considered itself the leader (`history/leadership.py`). Terms can overlap:
+Here, a *term* is the time in which one node considered itself the leader (`facts/leadership.py`). Terms can overlap:
 a leader that is partitioned off does not learn at once that the others have elected a new one.
 
 A *fencing token* is a number that grows with each new leader, and that the leader sends with every write. A resource
@@ -12,12 +12,12 @@ from bisect import bisect_right
 from operator import attrgetter
 from typing import ClassVar, NotRequired, TypedDict
 
-from chaosctl.analysis.history.leadership import (
+from chaosctl.analysis.facts.leadership import (
     leader_counts_between,
     leader_failures,
     overlaps_of,
 )
-from chaosctl.analysis.history.phases import ALL, FAULTS, FaultPeriod
+from chaosctl.analysis.facts.phases import ALL, FAULTS, FaultPeriod
 from chaosctl.analysis.metrics.failover import with_polling_precision
 from chaosctl.analysis.metrics.metric import (
     PHASES,

@@ -18,7 +18,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.phases import PhaseName
+from chaosctl.analysis.facts.phases import PhaseName
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, RunInfo

@@ -14,7 +14,7 @@ lack the newest records, so it asks the workers for theirs, and starts each task
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.leadership import (
+from chaosctl.analysis.facts.leadership import (
     LeaderTerm,
     leader_at,
     leader_failures,
@@ -22,8 +22,8 @@ from chaosctl.analysis.history.leadership import (
     polling_precision_ns,
     terms_of,
 )
-from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.quorums import quorum_at
+from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.quorums import quorum_at
 from chaosctl.analysis.metrics.failure_detectors import crash_detections
 from chaosctl.analysis.metrics.metric import Dimension, Direction, Interval, Observed, counts_by_phase, longest_duration
 from chaosctl.analysis.metrics.needs import FAULT, LEADER, AnyOf

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from math import inf
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.phases import PhaseName
-from chaosctl.analysis.history.suspicions import watches_of
+from chaosctl.analysis.facts.phases import PhaseName
+from chaosctl.analysis.facts.suspicions import watches_of
 from chaosctl.analysis.metrics.metric import PHASES, Dimension, Direction, Interval, Observed
 from chaosctl.analysis.metrics.needs import PATTERN, AnyOf
 from chaosctl.recording.files.measurements import MeasuredValue

@@ -23,8 +23,8 @@ from collections import Counter
 from functools import cached_property
 from typing import ClassVar, Literal, NamedTuple, Protocol
 
-from chaosctl.analysis.history.leadership import LeaderTerm, terms_of
-from chaosctl.analysis.history.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
+from chaosctl.analysis.facts.leadership import LeaderTerm, terms_of
+from chaosctl.analysis.facts.phases import AFTER, ALL, BEFORE, FAULTS, PhaseName, Phases
 from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.events import node_events
 from chaosctl.recording.files.measurements import MeasuredValue

@@ -19,9 +19,9 @@ from collections import Counter, defaultdict
 from itertools import chain
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.history.deliveries import dead_letters, final_message_states
-from chaosctl.analysis.history.phases import AFTER, BEFORE, FAULTS
-from chaosctl.analysis.history.transactions import branches_of
+from chaosctl.analysis.facts.deliveries import dead_letters, final_message_states
+from chaosctl.analysis.facts.phases import AFTER, BEFORE, FAULTS
+from chaosctl.analysis.facts.transactions import branches_of
 from chaosctl.analysis.metrics.metric import (
     PHASES,
     Dimension,

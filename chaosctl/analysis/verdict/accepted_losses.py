@@ -17,10 +17,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, load_check
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.visibility import KEYED_WORKLOADS, visibility_of
-from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set
-from chaosctl.analysis.history.visibility.registers import conflict_losers
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.visibility import KEYED_WORKLOADS, visibility_of
+from chaosctl.analysis.facts.visibility.accesses import Visibility, hashable_set
+from chaosctl.analysis.facts.visibility.registers import conflict_losers
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.analysis.verdict.checking import judge_check

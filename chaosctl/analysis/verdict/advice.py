@@ -17,8 +17,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import asdict
 
-from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.facts.overloads import overloads_of
+from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.recording.calls import Call, calls_of, workload_calls

@@ -13,10 +13,10 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.effects import EffectsVanished, final_reading, final_traces
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.request_flow import first_request
-from chaosctl.analysis.history.steps import last_restart_before
+from chaosctl.analysis.facts.effects import EffectsVanished, final_reading, final_traces
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.request_flow import first_request
+from chaosctl.analysis.facts.steps import last_restart_before
 from chaosctl.analysis.verdict.losses import faults_between, main_losses
 from chaosctl.analysis.verdict.result import CheckResult, Rank, Verdict
 from chaosctl.faults.node_faults import Operator

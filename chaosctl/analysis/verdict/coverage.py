@@ -16,10 +16,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.history.member_changes import failed_changes
-from chaosctl.analysis.history.phases import end_of_run_ns, fault_periods
-from chaosctl.analysis.history.steps import recorded_steps
-from chaosctl.analysis.history.trials import has_warmed_up
+from chaosctl.analysis.facts.member_changes import failed_changes
+from chaosctl.analysis.facts.phases import end_of_run_ns, fault_periods
+from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.trials import has_warmed_up
 from chaosctl.analysis.verdict.advice import (
     advice_for_more_operations,
     advice_on_failures,

@@ -9,8 +9,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.choices import advice_for_open_decision, was_chosen_before
-from chaosctl.analysis.history.downtimes import nodes_down_at
+from chaosctl.analysis.facts.choices import advice_for_open_decision, was_chosen_before
+from chaosctl.analysis.facts.downtimes import nodes_down_at
 from chaosctl.analysis.verdict.gap import CoverageGap
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault

@@ -28,11 +28,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.backlogs import is_backlog_draining
-from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
-from chaosctl.analysis.history.overloads import saturated_spans
-from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.facts.backlogs import is_backlog_draining
+from chaosctl.analysis.facts.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.downtimes import downtimes_of, nodes_down_at
+from chaosctl.analysis.facts.overloads import saturated_spans
+from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.verdict.advice import capacity_advice, load_key
 from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.verdict.overload import describe_backlog

@@ -16,10 +16,10 @@ from collections.abc import Hashable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.steps import recorded_steps
-from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import Read, Write, hashable_set, kept_somewhere
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import Read, Write, hashable_set, kept_somewhere
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME

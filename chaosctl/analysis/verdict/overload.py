@@ -11,7 +11,7 @@ Which signs of an overload count depends on the run:
     any recorded queue, a backlog, lock conflicts   at the default rate                     `why_overloaded`
     late answers without any fault                  at the default rate, or for a service   `why_fails_without_faults`
 
-Only the queue of a simulated node is recorded (`history/overloads.py`). An experiment may fill it on purpose, and can
+Only the queue of a simulated node is recorded (`facts/overloads.py`). An experiment may fill it on purpose, and can
 still pass if the system recovers while clients send. The limit of a disk, a link, a lock or a service shows only in the
 answers.
 """
@@ -21,8 +21,8 @@ from statistics import correlation, linear_regression, mean
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.transactions import without_lock_conflicts
+from chaosctl.analysis.facts.overloads import overloads_of
+from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import IterationFailed, ScenarioLearned, StepEnded

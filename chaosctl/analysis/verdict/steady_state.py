@@ -17,10 +17,10 @@ from math import ceil
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.evidence import at_time
-from chaosctl.analysis.history.leadership import leader_sets_between
-from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.transactions import without_lock_conflicts
-from chaosctl.analysis.history.trials import has_ended_trial
+from chaosctl.analysis.facts.leadership import leader_sets_between
+from chaosctl.analysis.facts.overloads import overloads_of
+from chaosctl.analysis.facts.transactions import without_lock_conflicts
+from chaosctl.analysis.facts.trials import has_ended_trial
 from chaosctl.analysis.metrics.chance import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
 from chaosctl.analysis.verdict.overload import (

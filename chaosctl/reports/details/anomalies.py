@@ -19,9 +19,9 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY, describe_check
 from chaosctl.analysis.checks.consistency.durability import Durability
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.steps import recorded_steps
-from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.metrics.consistency import checked_reads, lost_writes
 from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_exit_ns, last_fault_before
 from chaosctl.analysis.verdict.checking import skipped_checks

@@ -18,8 +18,8 @@ import msgspec
 
 from chaosctl.analysis.checks import describe_check
 from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_ANSWERS
-from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns
-from chaosctl.analysis.history.request_flow import RequestFlow, first_request
+from chaosctl.analysis.facts.phases import FaultPeriod, end_of_run_ns
+from chaosctl.analysis.facts.request_flow import RequestFlow, first_request
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.files.findings import CheckResult, Evidence, Verdict
 from chaosctl.recording.files.stored_run import StoredRun

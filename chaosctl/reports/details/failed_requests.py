@@ -12,7 +12,7 @@ The first screen of a report has no such table. It names a reason only if a defa
 from math import isclose
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import ALL, FAULTS, PhaseName, Phases
+from chaosctl.analysis.facts.phases import ALL, FAULTS, PhaseName, Phases
 from chaosctl.analysis.metrics.failed_requests import FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay

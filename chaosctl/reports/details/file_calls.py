@@ -8,8 +8,8 @@ A *step* is a group of faults that act together, and after which a stepwise run 
 
 from collections.abc import Iterator, Sequence
 
-from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.verdict.losses import step_of
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash

@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterator
 from itertools import product
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.history.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
-from chaosctl.analysis.history.leadership import successor_terms
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.trials import has_ended_trial
+from chaosctl.analysis.facts.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.facts.leadership import successor_terms
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.trials import has_ended_trial
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT

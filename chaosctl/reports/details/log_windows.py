@@ -6,8 +6,8 @@ missed it, which may be before any fault.
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.effects import final_reading
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.effects import final_reading
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.verdict.blame import (
     action_behind,
     blamed_fault,

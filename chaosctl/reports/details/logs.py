@@ -8,7 +8,7 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.log_quotes import quotes_of

@@ -5,9 +5,9 @@ A check stops at the first wrong answer, which is often a stale read. A reader m
     At least 19 acknowledged writes are lost. n1 acknowledged one of them during isolate-n1.
 """
 
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import kept_somewhere
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import kept_somewhere
 from chaosctl.analysis.verdict.blame import describe_blamed
 from chaosctl.analysis.verdict.losses import are_one_cause, main_losses
 from chaosctl.faults.wording import name_nodes

@@ -8,7 +8,7 @@ For example:
 from collections.abc import Iterator, Sequence
 from statistics import median
 
-from chaosctl.analysis.history.phases import AFTER, BEFORE, FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import AFTER, BEFORE, FaultPeriod, Phases
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording

@@ -11,7 +11,7 @@ The words are those of the terminal. This module chooses only their place and th
 
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.metrics import measures_damage
 from chaosctl.recording.files.findings import Verdict
 from chaosctl.recording.files.stored_run import StoredRun

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Literal, NamedTuple
 
-from chaosctl.analysis.history.leadership import known_until_ns, terms_of
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.leadership import known_until_ns, terms_of
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.files.stored_run import StoredRun

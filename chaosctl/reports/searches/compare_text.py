@@ -23,7 +23,7 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import MINORITY
+from chaosctl.analysis.facts.phases import MINORITY
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS
 from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.measurements import REGION_PREFIX

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.downtimes import own_exits, released_nodes
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.downtimes import own_exits, released_nodes
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.recording import Recording, RunInfo

@@ -9,8 +9,8 @@ that failed at this node.
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered

@@ -15,8 +15,8 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby, pairwise
 
-from chaosctl.analysis.history.downtimes import own_exits
-from chaosctl.analysis.history.request_flow import CLIENT
+from chaosctl.analysis.facts.downtimes import own_exits
+from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of, workload_calls

@@ -21,8 +21,8 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from chaosctl.analysis.history.order import Row, body_of, rows_in_order
-from chaosctl.analysis.history.variables import change_in, change_words
+from chaosctl.analysis.facts.order import Row, body_of, rows_in_order
+from chaosctl.analysis.facts.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.recording import Recording, RunInfo

@@ -10,14 +10,14 @@ spite of the fault, or whether a value that it has chosen survives the fault. Th
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from chaosctl.analysis.history.choices import (
+from chaosctl.analysis.facts.choices import (
     SINGLE_DECREE_WORKLOAD,
     advice_for_chosen_value,
     advice_for_open_decision,
     first_choices,
     was_chosen_before,
 )
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.recording.calls import workload_calls
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.recording import Recording

@@ -12,8 +12,8 @@ Only a user's own program gets hints. The protocols that come with chaosctl (pat
 import re
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import kept_somewhere
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import kept_somewhere
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import Exited
 from chaosctl.recording.events import events_of

@@ -8,10 +8,10 @@ from dataclasses import replace as replace_recording
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.history.leadership import overlaps_of, successor_terms
-from chaosctl.analysis.history.phases import FAULTS, MINORITY, Phases
-from chaosctl.analysis.history.visibility import visibility_of
-from chaosctl.analysis.history.visibility.accesses import Visibility, hashable_set, vanished_writes
+from chaosctl.analysis.facts.leadership import overlaps_of, successor_terms
+from chaosctl.analysis.facts.phases import FAULTS, MINORITY, Phases
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.accesses import Visibility, hashable_set, vanished_writes
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.experiment.promises import election_checks, promised_checks
 from chaosctl.recording.files.findings import VerdictDocument

@@ -5,10 +5,10 @@ Such a promise removes crashes from the faults that chaosctl chooses. "no-durabi
 node need not even start after a power cut.
 """
 
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.power_cuts import lacks_only_directory_fsync
-from chaosctl.analysis.history.steps import fatal_last_power_cut, recorded_steps
-from chaosctl.analysis.history.visibility import visibility_of
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.power_cuts import lacks_only_directory_fsync
+from chaosctl.analysis.facts.steps import fatal_last_power_cut, recorded_steps
+from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.verdict.blame import action_behind, blamed_fault, last_fault_before
 from chaosctl.analysis.verdict.losses import losses_of
 from chaosctl.experiment.fault_table import POWER_CUT

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.history.power_cuts import strongest_evidence
-from chaosctl.analysis.history.steps import fatal_last_power_cut
+from chaosctl.analysis.facts.power_cuts import strongest_evidence
+from chaosctl.analysis.facts.steps import fatal_last_power_cut
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.recording.event_types.runner import FileReverted, WriteTorn
 from chaosctl.recording.events import events_of

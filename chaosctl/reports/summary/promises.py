@@ -10,7 +10,7 @@ recording. A promise either excuses crashes (crash_promises.py), or changes the 
 
 import json
 
-from chaosctl.analysis.history.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.recording.files.findings import VerdictDocument
 from chaosctl.recording.recording import Recording

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
-from chaosctl.analysis.history.handovers import failed_handovers
-from chaosctl.analysis.history.leadership import overlaps_of
+from chaosctl.analysis.facts.handovers import failed_handovers
+from chaosctl.analysis.facts.leadership import overlaps_of
 from chaosctl.analysis.verdict.blame import blamed_fault
 from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads

@@ -10,8 +10,8 @@ import math
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.drains import Drain, drains_of, refused_connection_count
-from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.facts.drains import Drain, drains_of, refused_connection_count
+from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
 from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import workload_calls

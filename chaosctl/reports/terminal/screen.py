@@ -7,7 +7,7 @@ its sections. To make it fit, we shorten only the section that tells what happen
 from rich.console import Console, Group, RenderableType
 from rich.text import Text
 
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.recording.files.origin import distinct_name
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.tables import problem_lines

@@ -16,7 +16,7 @@ from typing import Literal
 
 import msgspec
 
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import MIN_CHART_OPERATIONS, availability_windows
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of

@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.leadership import leader_failures
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.facts.leadership import leader_failures
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.consistency import lost_writes
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import Call

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages

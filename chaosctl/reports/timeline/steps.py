@@ -12,9 +12,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.history.leadership import leader_failures, overlaps_of, terms_of
-from chaosctl.analysis.history.phases import FaultPeriod
-from chaosctl.analysis.history.steps import RecordedStep, recorded_steps
+from chaosctl.analysis.facts.leadership import leader_failures, overlaps_of, terms_of
+from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.steps import RecordedStep, recorded_steps
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import Call, calls_of

@@ -10,7 +10,7 @@ Each kind of fault words its own `clause`. This module adds what all share, such
 import re
 from collections.abc import Sequence
 
-from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.faults.node_faults import Crash, NodeFault
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow

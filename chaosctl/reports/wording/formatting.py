@@ -15,7 +15,7 @@ import math
 import re
 from collections.abc import Collection
 
-from chaosctl.analysis.history.phases import MAJORITY, MINORITY, side_label
+from chaosctl.analysis.facts.phases import MAJORITY, MINORITY, side_label
 from chaosctl.recording.files.findings import ThresholdResult
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue
 from chaosctl.recording.files.search_documents import ColumnValue

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written, dump

@@ -9,8 +9,8 @@ from functools import lru_cache
 from statistics import median
 from typing import NamedTuple
 
-from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.leadership import terms_of
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.experiment.load import load
 from chaosctl.experiment.values import toml_text
 from chaosctl.node.messages import RUNNER

@@ -16,9 +16,9 @@ from typing import NamedTuple
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, NamedLeaders
-from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.leadership import (
+from chaosctl.analysis.facts.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.downtimes import nodes_down_at
+from chaosctl.analysis.facts.leadership import (
     LeaderChange,
     known_until_ns,
     leader_changes,

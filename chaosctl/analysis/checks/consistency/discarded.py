@@ -16,7 +16,7 @@ from chaosctl.analysis.checks.consistency.replicas import read_summary
 from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import event_evidence, operation_evidence, value_text
 from chaosctl.analysis.checks.needs import Reportable, Sent
-from chaosctl.analysis.history.registers import KeyValue
+from chaosctl.analysis.facts.registers import KeyValue
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.storage import Discarded, Stored

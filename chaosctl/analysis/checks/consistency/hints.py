@@ -19,7 +19,7 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.damage import MISSED_WRITES, at_least_one
 from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
-from chaosctl.analysis.history.transactions import settled_by_ns
+from chaosctl.analysis.facts.transactions import settled_by_ns
 from chaosctl.analysis.verdict.result import CheckResult, overdue, passed
 from chaosctl.recording.event_types.storage import HandedBack
 from chaosctl.recording.events import events_of

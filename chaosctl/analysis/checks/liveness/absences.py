@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from chaosctl.analysis.checks.liveness.standstill import Standstill, rows_ended_by
-from chaosctl.analysis.history.downtimes import nodes_down_at
-from chaosctl.analysis.history.majorities import FAULT_ONSET_NS, ClusterState
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.steps import first_tries
+from chaosctl.analysis.facts.downtimes import nodes_down_at
+from chaosctl.analysis.facts.majorities import FAULT_ONSET_NS, ClusterState
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.steps import first_tries
 from chaosctl.analysis.verdict.liveness import as_suspected, suspected_on_busy_machine
 from chaosctl.analysis.verdict.result import CheckResult, violated
 from chaosctl.faults.wording import name_nodes

@@ -1,7 +1,7 @@
 """The half of `majority-goes-on` for services that elect a leader: a healthy majority must have one in time.
 
 If the leader n1 crashes at 2 s and n2 wins an election at 9 s, then n2 and n3 were leaderless for 7 s. That fails the
-check if `recovery_timeout` is 5 s. `history/majorities.py` says which nodes should have a leader at each moment.
+check if `recovery_timeout` is 5 s. `facts/majorities.py` says which nodes should have a leader at each moment.
 """
 
 from collections.abc import Collection, Iterator
@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.consensus.leader_changes import POLLING_MARGIN_NS
 from chaosctl.analysis.checks.liveness.standstill import Standstill, rows_ended_by
-from chaosctl.analysis.history.downtimes import downtimes_of, nodes_down_at
-from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.majorities import ClusterState
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.steps import first_tries
+from chaosctl.analysis.facts.downtimes import downtimes_of, nodes_down_at
+from chaosctl.analysis.facts.leadership import terms_of
+from chaosctl.analysis.facts.majorities import ClusterState
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.steps import first_tries
 from chaosctl.analysis.verdict.advice import longer_recovery_advice
 from chaosctl.analysis.verdict.liveness import as_suspected, suspected_on_busy_machine
 from chaosctl.analysis.verdict.result import CheckResult, violated

@@ -6,7 +6,7 @@ The check `progress` does not cover this, because it looks at the system only af
     n2 and n3    |──── recovery_timeout ────|  by now they must have a leader
 
 Nodes are *healthy* if no fault touches them or the links between them. A node is *away* if it is stopped, or wholly cut
-off from the healthy majority. `history/majorities.py` has the details.
+off from the healthy majority. `facts/majorities.py` has the details.
 
 The check has two halves. `leaderless.py` demands that the majority has a leader, and `absences.py` that it answers the
 operations of clients.
@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.liveness.absences import judge_store, single_points_of_failure
 from chaosctl.analysis.checks.liveness.leaderless import judge_election, longest_leaderless_first_try_ns
 from chaosctl.analysis.checks.needs import CompleteRun
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.result import CheckResult, Rank, most_severe, passed

@@ -17,9 +17,9 @@ through n1 still time out then:
 
 from statistics import median
 
-from chaosctl.analysis.history.damaged_files import damaged_nodes
-from chaosctl.analysis.history.overloads import overloads_of
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.damaged_files import damaged_nodes
+from chaosctl.analysis.facts.overloads import overloads_of
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.advice import (
     MAX_ERROR_CHARS,
     SLOW_SYSTEM_HEADROOM,

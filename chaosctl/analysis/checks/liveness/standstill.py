@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.verdict.liveness import MIN_ELAPSED_SHARE
 from chaosctl.analysis.verdict.machine import time_lost_ns
 from chaosctl.analysis.verdict.result import Evidence

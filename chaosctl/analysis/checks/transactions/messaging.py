@@ -21,14 +21,14 @@ from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
-from chaosctl.analysis.history.deliveries import (
+from chaosctl.analysis.facts.deliveries import (
     AcknowledgedMessage,
     acknowledged_messages,
     dead_letters,
     final_message_states,
     lost_messages,
 )
-from chaosctl.analysis.history.transactions import settled_by_ns
+from chaosctl.analysis.facts.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
 from chaosctl.analysis.verdict.result import (
     Anomaly,

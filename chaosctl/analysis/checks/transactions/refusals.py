@@ -16,15 +16,15 @@ from chaosctl.analysis.checks.damage import at_least_one
 from chaosctl.analysis.checks.evidence import client_name, count_text, event_evidence, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
-from chaosctl.analysis.history.balances import (
+from chaosctl.analysis.facts.balances import (
     RunningTotal,
     legs_of,
     opening_balances,
     transfer_calls,
     uses_database_server,
 )
-from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.transactions import Branch, branches_of
+from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions import Branch, branches_of
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 from chaosctl.recording.calls import Call
 from chaosctl.recording.event_types.transactions import (

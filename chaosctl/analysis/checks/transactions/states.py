@@ -20,8 +20,8 @@ from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
-from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.transactions import transfer_id_of
+from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions import transfer_id_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated
 from chaosctl.recording.event_types import RecordedEvent

@@ -16,7 +16,7 @@ from fnmatch import fnmatchcase
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.history.request_flow import CLIENT, Hop
+from chaosctl.analysis.facts.request_flow import CLIENT, Hop
 from chaosctl.applications.experiment.trials import DelayTrial, FailoverTrial, HoldTrial, RaceTrial
 from chaosctl.applications.oracle.wording.stacks import stacks_of
 from chaosctl.applications.records.events import TrialEnded, WarmedUp

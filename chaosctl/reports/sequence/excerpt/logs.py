@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from functools import cached_property
 from itertools import takewhile
 
-from chaosctl.analysis.history.phases import FaultPeriod
+from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.faults.node_faults import Operator
 from chaosctl.node.variables import VARIABLES_CHANGED
 from chaosctl.recording.calls import Call

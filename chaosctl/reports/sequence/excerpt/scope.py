@@ -7,8 +7,8 @@ fault and the recovery.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.steps import recorded_steps
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.files.findings import CheckResult, Evidence
 from chaosctl.recording.recording import Recording

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable
 
-from chaosctl.analysis.history.visibility.accesses import (
+from chaosctl.analysis.facts.visibility.accesses import (
     ONLY_KEY,
     Read,
     Visibility,

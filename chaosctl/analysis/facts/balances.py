@@ -18,8 +18,8 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.downtimes import nodes_with_disk_loss
-from chaosctl.analysis.history.transactions import branches_of, transactions_of, transfer_id_of
+from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.transactions import branches_of, transactions_of, transfer_id_of
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.transactions import Committed, Effects, TransactionEvent
 from chaosctl.recording.events import events_of, group_by_node

@@ -5,7 +5,7 @@ No node knows that moment, so it is derived from the acceptors' events (L. Lampo
 
 from collections import defaultdict
 
-from chaosctl.analysis.history.membership import is_certain_quorum
+from chaosctl.analysis.facts.membership import is_certain_quorum
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.calls import successful_calls
 from chaosctl.recording.event_types.consensus import Accepted, Ballot

@@ -7,14 +7,14 @@ write has replaced, and others which writes they have discarded from their log.
 from collections import defaultdict
 from collections.abc import Container, Hashable, Iterator
 
-from chaosctl.analysis.history.registers import (
+from chaosctl.analysis.facts.registers import (
     CanonicalJson,
     KeyValue,
     discarded_writes,
     final_values,
     with_ancestors,
 )
-from chaosctl.analysis.history.visibility.accesses import (
+from chaosctl.analysis.facts.visibility.accesses import (
     Read,
     Visibility,
     Write,

@@ -14,7 +14,7 @@ from collections.abc import Collection
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.history.member_changes import committed_changes
+from chaosctl.analysis.facts.member_changes import committed_changes
 from chaosctl.node.pattern import majority
 from chaosctl.recording.event_types.consensus import MembersChanged
 from chaosctl.recording.events import events_of, node_events

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import Phases, fault_periods
+from chaosctl.analysis.facts.phases import Phases, fault_periods
 from chaosctl.recording.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording

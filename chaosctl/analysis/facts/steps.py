@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.recording.event_types.runner import (
     Died,
     LastRestart,

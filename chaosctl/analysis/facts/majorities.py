@@ -17,7 +17,7 @@ uses it to judge that standstill, so the two always agree on which nodes should 
 from collections.abc import Collection, Iterable, Sequence
 from itertools import product
 
-from chaosctl.analysis.history.quorums import Quorum
+from chaosctl.analysis.facts.quorums import Quorum
 from chaosctl.faults.command import Command
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Crash, NodeFault, Operator

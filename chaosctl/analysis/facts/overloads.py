@@ -21,8 +21,8 @@ from collections.abc import Iterator, Sequence
 from math import sqrt
 from typing import NamedTuple, Self
 
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.transactions import without_lock_conflicts
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.recording.calls import Call, workload_calls
 from chaosctl.recording.event_types.runner import CpuUsed
 from chaosctl.recording.events import events_of

@@ -20,7 +20,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from chaosctl.analysis.history.quorums import quorum_at
+from chaosctl.analysis.facts.quorums import quorum_at
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.events import last_event_ns
 from chaosctl.recording.recording import Recording

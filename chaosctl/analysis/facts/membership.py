@@ -15,7 +15,7 @@ slot. So some nodes are *certainly* a quorum if they are a quorum of every group
 from collections.abc import Collection
 from typing import NamedTuple
 
-from chaosctl.analysis.history.quorums import Quorum
+from chaosctl.analysis.facts.quorums import Quorum
 from chaosctl.node.pattern import majority
 from chaosctl.recording.event_types.consensus import MembersChanged
 from chaosctl.recording.events import events_of

@@ -10,7 +10,7 @@ A backlog drains for as long as the nodes keep completing such work:
 from itertools import pairwise
 from statistics import median
 
-from chaosctl.analysis.history.phases import Phases
+from chaosctl.analysis.facts.phases import Phases
 from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.event_types.consensus import TaskAccepted, TaskFinished
 from chaosctl.recording.event_types.transactions import Began, Committed

@@ -14,7 +14,7 @@ identify *another* node in the answer of a follower. That also tells apart the t
 from itertools import permutations
 from typing import NamedTuple
 
-from chaosctl.analysis.history.phases import fault_periods
+from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.recording.event_types.consensus import LeaderAnswer, LeaderSeen
 from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording, cached_per_recording

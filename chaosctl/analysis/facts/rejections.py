@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from math import inf
 from typing import NamedTuple
 
-from chaosctl.analysis.history.balances import Legs, RunningTotal, legs_of, opening_balances
-from chaosctl.analysis.history.phases import FAULTS, Phases
+from chaosctl.analysis.facts.balances import Legs, RunningTotal, legs_of, opening_balances
+from chaosctl.analysis.facts.phases import FAULTS, Phases
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.recording.records import BEFORE_FIRST_ROW

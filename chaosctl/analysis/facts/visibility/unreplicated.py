@@ -11,8 +11,8 @@ With several leaders or none, no copy outranks the others, so the write counts a
 from collections import defaultdict
 from dataclasses import replace
 
-from chaosctl.analysis.history.leadership import terms_of
-from chaosctl.analysis.history.visibility.accesses import Read, Visibility, Write, hashable_set
+from chaosctl.analysis.facts.leadership import terms_of
+from chaosctl.analysis.facts.visibility.accesses import Read, Visibility, Write, hashable_set
 from chaosctl.recording.recording import Recording
 
 

@@ -13,10 +13,10 @@ While the system is still working off a backlog, no time is enough.
 
 from dataclasses import replace
 
-from chaosctl.analysis.history.backlogs import is_backlog_draining
-from chaosctl.analysis.history.overloads import saturated_spans
-from chaosctl.analysis.history.phases import Phases
-from chaosctl.analysis.history.visibility.accesses import Visibility, Write, kept_somewhere, last_final_reads
+from chaosctl.analysis.facts.backlogs import is_backlog_draining
+from chaosctl.analysis.facts.overloads import saturated_spans
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.visibility.accesses import Visibility, Write, kept_somewhere, last_final_reads
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 

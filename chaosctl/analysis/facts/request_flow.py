@@ -22,10 +22,10 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.effects import attempts_of
-from chaosctl.analysis.history.order import body_of
-from chaosctl.analysis.history.phases import FaultPeriod, Phases
-from chaosctl.analysis.history.trials import has_ended_trial
+from chaosctl.analysis.facts.effects import attempts_of
+from chaosctl.analysis.facts.order import body_of
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.trials import has_ended_trial
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import HTTP_STATUS
 from chaosctl.recording.files.findings import CheckResult

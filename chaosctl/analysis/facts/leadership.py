@@ -19,9 +19,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.history.downtimes import unpaused_spans
-from chaosctl.analysis.history.named_leaders import named_leaders
-from chaosctl.analysis.history.phases import FaultPeriod, end_of_run_ns, fault_periods
+from chaosctl.analysis.facts.downtimes import unpaused_spans
+from chaosctl.analysis.facts.named_leaders import named_leaders
+from chaosctl.analysis.facts.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.event_types import RecordedEvent
