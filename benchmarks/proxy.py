@@ -30,10 +30,10 @@ from chaosctl.runner.journaling.journal import Journal
 from chaosctl.runner.planning import load_plan
 from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.services.experiment.application_model import require_application
-from chaosctl.services.linux.addresses import Address
-from chaosctl.services.linux.carrier import RunContext
-from chaosctl.services.linux.tcp_pipe import Endpoint
-from chaosctl.services.linux.tcp_proxy import HOST, Forwarder
+from chaosctl.services.network.addresses import Address
+from chaosctl.services.network.carrier import RunContext
+from chaosctl.services.network.tcp_pipe import Endpoint
+from chaosctl.services.network.tcp_proxy import HOST, Forwarder
 from chaosctl.services.requests.traffic import Traffic
 from chaosctl.services.traffic.ids import MAX_FOLLOWED_IDS
 

@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 from write_findings import ROOT, repeat_all, write
 
-from chaosctl.services.linux.programs import find_program, program_version
+from chaosctl.services.process.programs import find_program, program_version
 from chaosctl.support.text import safe_name
 
 FOLDER = ROOT / "examples" / "findings"

@@ -28,7 +28,7 @@ from chaosctl.recording.files.stored_run import read_run
 from chaosctl.recording.records import EventRow, MessageRow, Operation
 from chaosctl.runner.result import Failed
 from chaosctl.search.recorded import judge_again
-from chaosctl.services.linux.programs import python_command
+from chaosctl.services.process.programs import python_command
 from chaosctl.support.errors import RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 

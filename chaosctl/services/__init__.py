@@ -15,7 +15,10 @@ Workloads, the schedule of faults, checks and reports are those of the core. A r
     adapter/      the process beside each program
     servers/      how to start and use each server that chaosctl knows, such as PostgreSQL
     containers/   starts a program as a container instead
-    linux/        the carriers, and disks that can lose power
+    process/      finds a program, and intercepts its system calls
+    network/      the carriers, which partition and delay its traffic
+    disk/         disks that lose power, are slow or fail
+    clock/        steps its wall clock
     traffic/      parses the protocols that pass the proxy, so that a fault can target a `COMMIT`
     requests/     sends the user's own requests, and watches their effects
 

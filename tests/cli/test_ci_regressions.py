@@ -92,7 +92,7 @@ def test_the_recommended_job_fails_exactly_the_regressions(commit, main_branch, 
 def test_without_root_and_fuse_the_job_stops_with_what_to_install_or_remove(tmp_path, monkeypatch):
     create_project(tmp_path)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
-    monkeypatch.setattr("chaosctl.services.linux.power_cut.find_program", lambda _name: "")
+    monkeypatch.setattr("chaosctl.services.disk.power_cut.find_program", lambda _name: "")
     job = CliRunner().invoke(app, "run chaos")
     assert job.exit_code == 4
     assert "apt-get install fuse3" in job.output

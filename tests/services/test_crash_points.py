@@ -23,7 +23,7 @@ from chaosctl.services.crash_points.coverage import PointCoverage
 from chaosctl.services.crash_points.file_names import FileNames
 from chaosctl.services.crash_points.points import CrashCase, CrashPoint
 from chaosctl.services.experiment.step import steps_of
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput
 from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until

@@ -22,7 +22,7 @@ from chaosctl.applications.search.protocol import (
 )
 from chaosctl.runner.result import Failed
 from chaosctl.runner.runtimes.supervisor import EXIT_TIMEOUT_S
-from chaosctl.services.linux.programs import python_command
+from chaosctl.services.process.programs import python_command
 from chaosctl.support.process_tree import kill_and_clear
 
 MAX_MISSED_PULSES = 10

@@ -4,7 +4,7 @@
     fsync, write, ...       SlowDisk            delays them
     clock_gettime, ...      WallClock           tells a wrong time
 
-These share one filter (linux/call_filter.py), because Linux permits only one for each process.
+These share one filter (process/call_filter.py), because Linux permits only one for each process.
 """
 
 import subprocess
@@ -16,10 +16,10 @@ from typing import NoReturn, TypeVar
 
 from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.adapter.guard import ConnectionGuard
-from chaosctl.services.linux.call_filter import filter_this_thread, next_call
-from chaosctl.services.linux.disk_errors import DiskErrors
-from chaosctl.services.linux.slow_disk import SlowDisk
-from chaosctl.services.linux.wall_clock import CLOCK_CALLS, WallClock
+from chaosctl.services.clock.wall_clock import CLOCK_CALLS, WallClock
+from chaosctl.services.disk.disk_errors import DiskErrors
+from chaosctl.services.disk.slow_disk import SlowDisk
+from chaosctl.services.process.call_filter import filter_this_thread, next_call
 
 T = TypeVar("T")
 

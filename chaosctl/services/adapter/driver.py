@@ -29,7 +29,7 @@ from chaosctl.services.adapter.commands import fill_command, node_values
 from chaosctl.services.adapter.guard import Boundary
 from chaosctl.services.adapter.padding import with_padded_values, without_padding
 from chaosctl.services.containers.container import AttachedContainer
-from chaosctl.services.linux.programs import find_program
+from chaosctl.services.process.programs import find_program
 from chaosctl.services.servers.queries import QueryRequest, QueryResult
 from chaosctl.services.servers.system import (
     Indeterminate,

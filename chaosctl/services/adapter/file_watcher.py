@@ -26,9 +26,9 @@ from msgspec.structs import asdict
 
 from chaosctl.node.file_points import HOLD_S, NUMBER, RECOVERY, FileStep, matches
 from chaosctl.node.host import ArmedPoint
-from chaosctl.services.linux.call_filter import SystemCall, answer, signals_interrupt_held_calls
-from chaosctl.services.linux.file_steps import STEP_CALLS, UnseenWrites, buffered_range, step_of
-from chaosctl.services.linux.torn_writes import UnsyncedWrite, UnsyncedWrites, note_tear
+from chaosctl.services.disk.file_steps import STEP_CALLS, UnseenWrites, buffered_range, step_of
+from chaosctl.services.disk.torn_writes import UnsyncedWrite, UnsyncedWrites, note_tear
+from chaosctl.services.process.call_filter import SystemCall, answer, signals_interrupt_held_calls
 from chaosctl.support.capabilities import access_to_process
 from chaosctl.support.masking import mask
 from chaosctl.support.process_tree import descendants, signal_tree

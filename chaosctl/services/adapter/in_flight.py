@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from chaosctl.services.linux.socket_diag import open_socket_diag, socket_state
+from chaosctl.services.network.socket_diag import open_socket_diag, socket_state
 
 MAX_WAIT_S = 0.1
 """How long SIGTERM waits for requests to be in flight."""

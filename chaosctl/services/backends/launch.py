@@ -10,7 +10,7 @@ from typing import Any, Self
 from chaosctl.runner.data_folders.short_paths import short_path
 from chaosctl.services.backends.connection import ConnectionLost, Connector
 from chaosctl.services.backends.dialect import DIALECTS, load_dialect
-from chaosctl.services.linux.users import copy_with_owners
+from chaosctl.services.process.users import copy_with_owners
 from chaosctl.services.servers.redis import DURABILITY_PROMISES
 from chaosctl.services.servers.system import load_system
 

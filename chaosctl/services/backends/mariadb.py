@@ -24,7 +24,7 @@ import pymysql
 from chaosctl.node.role import LockTimeout
 from chaosctl.services.backends.connection import ConnectionLost
 from chaosctl.services.backends.dialect import Deadlock, StatementRejected
-from chaosctl.services.linux.users import current_user
+from chaosctl.services.process.users import current_user
 
 SETUP_STATEMENTS = (
     "CREATE DATABASE IF NOT EXISTS chaosctl",

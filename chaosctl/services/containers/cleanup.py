@@ -32,7 +32,7 @@ from pathlib import Path
 import trio
 
 from chaosctl.services.containers.engine import Engine, connect_to_engine, tags_of, with_last_lines
-from chaosctl.services.linux.programs import python_command
+from chaosctl.services.process.programs import python_command
 from chaosctl.support.errors import MissingRequirement, RunError
 
 OWNER_LABEL = "chaosctl.owner"

@@ -22,8 +22,8 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.services.containers import anchor
-from chaosctl.services.linux.addresses import split_address
-from chaosctl.services.linux.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
+from chaosctl.services.network.addresses import split_address
+from chaosctl.services.network.tcp_table import ESTABLISHED, LISTEN, parse_tcp_table
 from chaosctl.support.masking import mask_bytes
 from chaosctl.support.units import NS_PER_S
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 import trio
 
-from chaosctl.services.linux.namespaces import node_ip_address
+from chaosctl.services.network.namespaces import node_ip_address
 from chaosctl.support.text import printable
 
 MAX_NAMES = 10_000

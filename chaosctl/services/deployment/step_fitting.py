@@ -21,7 +21,7 @@ from chaosctl.services.experiment.connections import transport_of
 from chaosctl.services.experiment.default_plan import FAILOVER_S
 from chaosctl.services.experiment.model import ServiceExperiment
 from chaosctl.services.experiment.step import FaultStep, steps_of
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.units import NS_PER_S, to_ns
 
 MAX_EXTRA_LENGTH_NS = 10 * NS_PER_S

@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.services.linux.users import create_server_folder
+from chaosctl.services.process.users import create_server_folder
 from chaosctl.services.servers.mariadb import PORT, MariaDb, MariaDbOptions
 from chaosctl.support.errors import RunError
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.containers.container import Login
-from chaosctl.services.linux.programs import find_program
-from chaosctl.services.linux.users import current_user, initialize_data_folder, run_as
+from chaosctl.services.process.programs import find_program
+from chaosctl.services.process.users import current_user, initialize_data_folder, run_as
 from chaosctl.services.servers.sql import APP_NAME, CREATE_TABLES, SqlSystem, WriteKind
 from chaosctl.services.servers.system import SystemOptions
 from chaosctl.services.servers.tables import MariaDbScanner

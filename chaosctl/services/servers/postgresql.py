@@ -21,10 +21,10 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from chaosctl.services.containers.container import Login
-from chaosctl.services.linux.addresses import split_address
-from chaosctl.services.linux.power_cut import can_lose_power
-from chaosctl.services.linux.programs import find_program
-from chaosctl.services.linux.users import create_server_folder, current_user, initialize_data_folder, run_as
+from chaosctl.services.disk.power_cut import can_lose_power
+from chaosctl.services.network.addresses import split_address
+from chaosctl.services.process.programs import find_program
+from chaosctl.services.process.users import create_server_folder, current_user, initialize_data_folder, run_as
 from chaosctl.services.servers import postgresql_failover
 from chaosctl.services.servers.postgresql_failover import (
     PRIMARY_CANDIDATES,

@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from chaosctl.services.containers.container import Login
-from chaosctl.services.linux.addresses import split_address
-from chaosctl.services.linux.programs import VERSION_PATTERN, find_program
+from chaosctl.services.network.addresses import split_address
+from chaosctl.services.process.programs import VERSION_PATTERN, find_program
 from chaosctl.services.servers.queries import MAX_QUERY_S, BacklogQuery, QueueQuery
 from chaosctl.services.servers.system import Rejected, System, SystemOptions, parse_stored_value
 

@@ -18,7 +18,7 @@ from uuid import uuid4
 
 from chaosctl.node.pattern import BrokerSync
 from chaosctl.services.containers.container import Login
-from chaosctl.services.linux.programs import find_program
+from chaosctl.services.process.programs import find_program
 from chaosctl.services.servers.queries import BacklogQuery, RedisQuery, TablesQuery
 from chaosctl.services.servers.system import System, SystemOptions
 from chaosctl.services.servers.tables import MAX_CELL_CHARS, PART_COUNT, Row, TableRows, TablesReading

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.services.linux.addresses import Address, split_address
+from chaosctl.services.network.addresses import Address, split_address
 from chaosctl.services.servers.queries import RedisQuery
 from chaosctl.services.servers.system import Rejected, ServerNode, System, SystemOptions, parse_stored_value
 

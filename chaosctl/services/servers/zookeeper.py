@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, NamedTuple
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.services.linux.addresses import split_address
-from chaosctl.services.linux.programs import find_program
+from chaosctl.services.network.addresses import split_address
+from chaosctl.services.process.programs import find_program
 from chaosctl.services.servers.system import Rejected, System, SystemOptions, parse_stored_value
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.network.namespaces import why_namespaces_are_forbidden
 from tests.environments.confine import CONFINE, why_not_confinable
 from tests.services.backends.conftest import need
 

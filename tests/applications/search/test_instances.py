@@ -21,7 +21,7 @@ import pytest
 
 import chaosctl as api
 from chaosctl.applications.records.exploration import read_search
-from chaosctl.services.linux.addresses import PortReservations
+from chaosctl.services.network.addresses import PortReservations
 from chaosctl.support.errors import ExitCode
 from tests.applications.search.till import (
     CAUSE,

@@ -10,7 +10,7 @@ from string import ascii_lowercase
 
 import pytest
 
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(not can_filter(), reason="this machine cannot hold a call")]
 
@@ -20,8 +20,8 @@ from pathlib import Path
 from chaosctl.node.host import ArmedPoint
 from chaosctl.services.adapter.file_watcher import FileWatcher
 from chaosctl.services.adapter.call_dispatcher import CallDispatcher
-from chaosctl.services.linux.file_steps import STEP_CALLS
-from chaosctl.services.linux.slow_disk import SlowDisk
+from chaosctl.services.disk.file_steps import STEP_CALLS
+from chaosctl.services.disk.slow_disk import SlowDisk
 
 def send(report):
     print(json.dumps(report), flush=True)

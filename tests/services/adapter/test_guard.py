@@ -14,7 +14,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.adapter.guard import UNGUARDED
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support import progress
 from chaosctl.support.errors import BadInput
 from tests.services.adapter.guarded_program import write_files

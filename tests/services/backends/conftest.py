@@ -9,7 +9,7 @@ import pytest
 from chaosctl.runner.data_folders.shared_memory import remove_shared_memory
 from chaosctl.runner.data_folders.short_paths import remove_short_path
 from chaosctl.services.backends.launch import BackendServer, database_address
-from chaosctl.services.linux import programs
+from chaosctl.services.process import programs
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.process_tree import signal_tree
 from tests.conftest import HANG_TIMEOUT_S

@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from chaosctl.services.linux.users import current_user
+from chaosctl.services.process.users import current_user
 from chaosctl.services.traffic.decoder import Decoder
 
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]

@@ -10,7 +10,7 @@ import pytest
 from chaosctl.cli.running import run_one
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput, MissingRequirement
 
 STORE = json.dumps([sys.executable, "-S", str(Path(__file__).with_name("planted_store.py"))])[1:-1]

@@ -11,7 +11,7 @@ import pytest
 from chaosctl.analysis.facts.downtimes import downtimes_of
 from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.linux.vdso import can_patch
+from chaosctl.services.clock.vdso import can_patch
 from chaosctl.support.errors import MissingRequirement
 from chaosctl.support.units import NS_PER_S
 

@@ -21,7 +21,7 @@ from chaosctl.reports.details.limits import not_tried, untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.units import NS_PER_S
 from tests.conftest import ends_as, fails_given_time, skip_at_end
 

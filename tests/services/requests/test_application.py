@@ -10,7 +10,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.network.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, RunError
 from tests.conftest import ends_as, fails_given_time, skip_at_end

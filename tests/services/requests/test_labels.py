@@ -12,7 +12,7 @@ import pytest
 from chaosctl.analysis.verdict.coverage import coverage_gaps
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.services.adapter.guard import UNGUARDED
-from chaosctl.services.linux.call_filter import can_filter
+from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.units import NS_PER_MS
 from tests.services.requests.labelled_run import Run
 

@@ -21,7 +21,7 @@ from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.connections import transport_of
-from chaosctl.services.linux.namespaces import why_namespaces_are_forbidden
+from chaosctl.services.network.namespaces import why_namespaces_are_forbidden
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.services.servers.system import load_system
 from chaosctl.support.errors import BadInput, MissingRequirement

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.services.linux.addresses import has_listener, split_address
-from chaosctl.services.linux.programs import find_program
+from chaosctl.services.network.addresses import has_listener, split_address
+from chaosctl.services.process.programs import find_program
 from chaosctl.services.servers import nats
 from chaosctl.services.servers.system import ServerNode
 from tests.waiting import wait_until

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from chaosctl.services.linux.users import current_user
+from chaosctl.services.process.users import current_user
 from chaosctl.services.servers.mariadb import LENIENT_UTF8
 from chaosctl.services.servers.tables import MariaDbScanner, PostgreSqlScanner, TableReader, TablesReading
 from tests.services.backends.conftest import server  # noqa: F401 - a fixture.
