@@ -318,7 +318,7 @@ def test_experiments_in_one_command_keep_their_modules_apart(repository):
 @pytest.mark.processes
 @pytest.mark.conformance
 def test_a_baseline_guards_the_code_in_another_checkout(repository, monkeypatch):
-    monkeypatch.setattr("chaosctl.search.baseline.SEEDS", range(12))
+    monkeypatch.setattr("chaosctl.search.baselines.simulated.SEEDS", range(12))
     (repository / "ids.py").write_text(FIXED_IDS)
     (repository / "ids.toml").write_text('highlight = ["busiest_node.py"]\n' + FILES["ids.toml"])
     run_chaosctl("run --simulate --save-baseline repository/ids.toml")

@@ -70,7 +70,9 @@ def test_check_of_a_history_matches_the_schema(run_json):
 
 @pytest.mark.thorough
 def test_baseline_comparison_matches_the_schema(run_json, monkeypatch):
-    monkeypatch.setattr("chaosctl.search.baseline.SEEDS", range(11))  # The fewest that can prove a regression.
+    monkeypatch.setattr(
+        "chaosctl.search.baselines.simulated.SEEDS", range(11)
+    )  # The fewest that can prove a regression.
     CliRunner().invoke(app, ["run", "--simulate", "--save-baseline", "ask.toml"])
     file = Path("ask.baseline.json")
     baseline = json.loads(file.read_text())

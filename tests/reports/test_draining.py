@@ -5,7 +5,7 @@ import pytest
 from chaosctl.analysis.facts.downtimes import own_exits
 from chaosctl.reports.summary.stops import drain_rows
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
-from chaosctl.search.baseline_real import measure
+from chaosctl.search.baselines.real import measure
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 

@@ -21,7 +21,7 @@ from chaosctl.analysis.verdict import decide
 from chaosctl.cli.app import app
 from chaosctl.recording.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.baseline import gate_of
+from chaosctl.search.baselines.simulated import gate_of
 from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job
 from chaosctl.search.compare.document import as_document
 from chaosctl.search.compare.range_search import RangeSearch

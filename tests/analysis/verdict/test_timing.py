@@ -15,7 +15,7 @@ from chaosctl.recording.files.measurements import RunMetrics
 from chaosctl.recording.recording import flatten_info
 from chaosctl.recording.records import EventRow
 from chaosctl.runner.search_runs import judge_in_simulation
-from chaosctl.search import baseline
+from chaosctl.search.baselines import simulated
 from chaosctl.search.seed_job import SeedJob, SeedResult, run_seed
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.support.errors import ExitCode
@@ -211,6 +211,6 @@ def test_only_a_suspected_schedule_makes_an_exploration_unknown(experiment, is_s
 
 @pytest.mark.parametrize("is_suspected", [False, True], ids=["untested", "suspected"])
 def test_only_a_suspected_seed_is_never_excused_by_a_baseline(experiment, is_suspected):
-    failures = baseline.failures_among(with_last_seed_unknown(is_suspected=is_suspected), experiment)
+    failures = simulated.failures_among(with_last_seed_unknown(is_suspected=is_suspected), experiment)
 
     assert bool(failures) == is_suspected

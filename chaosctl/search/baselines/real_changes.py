@@ -1,6 +1,6 @@
 """Decides whether a real program has got worse than its baseline, from the recorded numbers alone.
 
-The saved runs give each loss (`baseline_real.py`) a *limit*. A job whose first run stays clear of them has passed.
+The saved runs give each loss (`baselines/real.py`) a *limit*. A job whose first run stays clear of them has passed.
 Otherwise it makes RUN_COUNT runs, and a loss is a regression if all of this holds:
 
 1. Its median exceeds the limit.
@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from chaosctl.analysis import metrics
 from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison, Sensitivity
-from chaosctl.search.baseline_real import DIGITS, RUN_COUNT, BaselineRun, ClientLoss, LossKey
+from chaosctl.search.baselines.real import DIGITS, RUN_COUNT, BaselineRun, ClientLoss, LossKey
 from chaosctl.search.statistics import failure_rate_interval, rank_sum_p_value
 
 DEFAULT_TOLERANCE = 0.15

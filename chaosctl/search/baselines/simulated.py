@@ -9,7 +9,7 @@
       "metrics": {"availability/faults": [0.91, 0.88, ...], ...}
     }
 
-The file includes its experiment, so that `baseline_edits.py` can tell what the user has edited since.
+The file includes its experiment, so that `baselines/experiment_edits.py` can tell what the user has edited since.
 """
 
 import json

@@ -21,9 +21,17 @@ from chaosctl.reports.searches.baseline_text import render
 from chaosctl.reports.wording.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
-from chaosctl.search.baseline import FORMAT_VERSION, SEEDS, Baseline, SeedVerdict, from_results, path_of, read
-from chaosctl.search.baseline_changes import changes_in, compare_with, find_changes
-from chaosctl.search.baseline_edits import edits_between
+from chaosctl.search.baselines.experiment_edits import edits_between
+from chaosctl.search.baselines.simulated import (
+    FORMAT_VERSION,
+    SEEDS,
+    Baseline,
+    SeedVerdict,
+    from_results,
+    path_of,
+    read,
+)
+from chaosctl.search.baselines.simulated_changes import changes_in, compare_with, find_changes
 from chaosctl.search.seed_job import Failures, SeedResult
 from chaosctl.support.errors import BadInput
 from chaosctl.support.machine import core_count
@@ -233,7 +241,7 @@ def saved(tmp_path_factory):
     file.write_text(SHORT_PAXOS)
     command = ["run", "--simulate", str(file), "--save-baseline", "--results", str(tmp_path_factory.mktemp("results"))]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("chaosctl.search.baseline.SEEDS", FEW_SEEDS)
+        patch.setattr("chaosctl.search.baselines.simulated.SEEDS", FEW_SEEDS)
         assert CliRunner().invoke(app, command).exit_code == 0
     return file.parent
 
@@ -241,7 +249,7 @@ def saved(tmp_path_factory):
 @pytest.fixture
 def chaosctl(saved, tmp_path, monkeypatch):
     """Return a function that runs a command on the experiment in a copy of `saved`."""
-    monkeypatch.setattr("chaosctl.search.baseline.SEEDS", FEW_SEEDS)
+    monkeypatch.setattr("chaosctl.search.baselines.simulated.SEEDS", FEW_SEEDS)
     file = shutil.copytree(saved, tmp_path, dirs_exist_ok=True) / "ask.toml"
 
     def invoke(command, *options):

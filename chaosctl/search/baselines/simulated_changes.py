@@ -30,8 +30,8 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison
 from chaosctl.runner.plan import make_plan
-from chaosctl.search.baseline import Baseline, failures_among, from_results, gate_of, simulate_seeds
-from chaosctl.search.baseline_edits import OTHER_CONDITIONS, edits_between
+from chaosctl.search.baselines.experiment_edits import OTHER_CONDITIONS, edits_between
+from chaosctl.search.baselines.simulated import Baseline, failures_among, from_results, gate_of, simulate_seeds
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.search.tolerance import DEFAULT_TOLERANCE, tolerated_difference

@@ -2,7 +2,7 @@
 
 Each number is stored as a *loss*, for which higher is worse: seconds of downtime, the ratio of failed requests, the
 median latency without faults, or the number of requests that clean stops have dropped.
-This module measures, and `baseline_real_changes.py` decides.
+This module measures, and `baselines/real_changes.py` decides.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,7 +22,7 @@ from chaosctl.analysis.verdict.machine import delays_of, describe_disturbance, d
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
-from chaosctl.search.baseline import decode
+from chaosctl.search.baselines.simulated import decode
 from chaosctl.support.units import NS_PER_S
 
 RUN_COUNT = 7
