@@ -36,7 +36,7 @@ from chaosctl.cli.app import COMMANDS, app
 from chaosctl.cli.entries import catalogue_entries
 from chaosctl.experiment import model
 from chaosctl.experiment.fault_table import FaultTable, Match, When
-from chaosctl.experiment.promises import PROMISES
+from chaosctl.experiment.guarantees import PROMISES
 from chaosctl.experiment.table import TableModel
 from chaosctl.experiment.targets import EntryField, TargetField
 from chaosctl.experiment.toml.docstrings import key_docstrings, option_docstrings

@@ -24,7 +24,7 @@ from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
-from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan

@@ -12,8 +12,8 @@ Maelstrom's, and docs/maelstrom-node.md lists the differences. nemeses.py makes 
 from contextlib import suppress
 from dataclasses import dataclass
 
+from chaosctl.experiment.guarantees import DEFAULT_CHECKS
 from chaosctl.experiment.nemeses import default_slot_s, schedule_faults, untimed_faults
-from chaosctl.experiment.promises import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import unknown_name_text
 from chaosctl.experiment.values import TomlTable, duration_text, parse_share, toml_assignments
 from chaosctl.support.errors import BadInput

@@ -15,8 +15,8 @@ from chaosctl.node.challenge import TablesByName
 from chaosctl.play.data import NodeSnapshot
 from chaosctl.play.game import Game
 from chaosctl.play.moves import MoveRefused, PlayerCommand
-from chaosctl.recording.files.findings import Damage
 from chaosctl.recording.files.recorder import Rows
+from chaosctl.recording.files.verdict_document import Damage
 from chaosctl.recording.recording import RunInfo
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_S

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.choices import first_choices
+from chaosctl.analysis.facts.chosen_values import first_choices
 from chaosctl.node.challenge import CardLine, Played
 from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun

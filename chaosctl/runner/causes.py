@@ -17,10 +17,10 @@ from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.values import Range
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.files.digests import writing
-from chaosctl.recording.files.findings import ControlRun, Verdict, VerdictDocument
 from chaosctl.recording.files.folder import CONTROLS_FILE, FAULTS_FILE, write_json
 from chaosctl.recording.files.log_files import read_rows
 from chaosctl.recording.files.stored_run import read_results
+from chaosctl.recording.files.verdict_document import ControlRun, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.search_runs import simulate_once

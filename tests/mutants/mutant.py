@@ -26,7 +26,7 @@ from types import ModuleType
 
 from chaosctl.node.pattern import Pattern
 from chaosctl.patterns import PATTERNS, load_pattern
-from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from tests.conftest import EXPERIMENTS
 
 SCHEDULES = Path(__file__).parent / "schedules"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.analysis.facts.downtimes import own_exits
-from chaosctl.reports.summary.stops import drain_rows
+from chaosctl.analysis.facts.node_lifetimes import own_exits
+from chaosctl.reports.summary.shutdowns import drain_rows
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.search.baselines.real import measure
 from tests.analysis.metrics.run_builder import MS, RunBuilder

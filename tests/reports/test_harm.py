@@ -12,8 +12,8 @@ from rich.console import Console
 
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
+from chaosctl.experiment.guarantees import promised_checks
 from chaosctl.experiment.model import ExpectTable
-from chaosctl.experiment.promises import promised_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.html import page

@@ -5,7 +5,7 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from chaosctl.recording.files.findings import Rank
+from chaosctl.recording.files.verdict_document import Rank
 from chaosctl.reports.ci import markdown
 from chaosctl.reports.details.log_quotes import quotes_of
 from chaosctl.reports.details.logs import merged_logs

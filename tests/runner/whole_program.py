@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from chaosctl.recording.files.findings import VerdictDocument
 from chaosctl.recording.files.stored_run import read_run
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runner.runtimes.leftovers import MARK_VARIABLE
 

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 
 from chaosctl.analysis.verdict import decide
 from chaosctl.cli.app import app
-from chaosctl.recording.files.findings import CheckResult, ThresholdResult, Verdict
+from chaosctl.recording.files.verdict_document import CheckResult, ThresholdResult, Verdict
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.baselines.simulated import gate_of
 from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job

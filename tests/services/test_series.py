@@ -16,8 +16,8 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load_file
 from chaosctl.faults.node_faults import Crash, Pause
-from chaosctl.recording.files.findings import Verdict
 from chaosctl.recording.files.run_lookup import read_last_command
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue

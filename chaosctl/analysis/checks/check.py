@@ -21,7 +21,7 @@ from typing import ClassVar, Protocol
 import msgspec
 
 from chaosctl.analysis.checks.needs import Need
-from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.verdict.result import Anomaly, CheckResult, untested
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput

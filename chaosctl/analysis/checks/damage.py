@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from chaosctl.recording.files.findings import CheckResult, CountedAnomaly, Damage
+from chaosctl.recording.files.verdict_document import CheckResult, CountedAnomaly, Damage
 
 MISSING_WRITES: tuple[CountedAnomaly, ...] = ("lost-writes", "unreplicated-writes")
 """The counts of the acknowledged writes that a final read lacks."""

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested
 from chaosctl.recording.calls import Call
-from chaosctl.recording.files.findings import Overdue
+from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 
 

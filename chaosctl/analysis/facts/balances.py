@@ -18,7 +18,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import branches_of, transactions_of, transfer_id_of
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.transactions import Committed, Effects, TransactionEvent

@@ -4,7 +4,7 @@ Such a node need not serve, because to stop is the right answer to data that it 
 give is checked like any other.
 """
 
-from chaosctl.analysis.facts.downtimes import nodes_down_at
+from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.runner import FileDamaged
 from chaosctl.recording.events import events_of

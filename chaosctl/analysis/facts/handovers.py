@@ -5,8 +5,8 @@ A node that is down or isolated cannot report that its handover has failed. So w
 
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.downtimes import downtimes_of
 from chaosctl.analysis.facts.leadership import terms_of
+from chaosctl.analysis.facts.node_lifetimes import downtimes_of
 from chaosctl.faults.node_faults import Operator
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME, to_ns

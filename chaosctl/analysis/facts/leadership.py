@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.analysis.facts.downtimes import unpaused_spans
 from chaosctl.analysis.facts.named_leaders import named_leaders
+from chaosctl.analysis.facts.node_lifetimes import unpaused_spans
 from chaosctl.analysis.facts.phases import FaultPeriod, end_of_run_ns, fault_periods
 from chaosctl.node.event import LEADER_ANSWER, LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import RUNNER

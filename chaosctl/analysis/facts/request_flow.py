@@ -23,12 +23,12 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from chaosctl.analysis.facts.effects import attempts_of
-from chaosctl.analysis.facts.order import body_of
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.row_order import body_of
 from chaosctl.analysis.facts.trials import has_ended_trial
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import HTTP_STATUS
-from chaosctl.recording.files.findings import CheckResult
+from chaosctl.recording.files.verdict_document import CheckResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import MessageRow
 from chaosctl.support.answer_labels import AnswerKind, asked_label

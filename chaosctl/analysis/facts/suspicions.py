@@ -14,7 +14,7 @@ from itertools import product, zip_longest
 
 import msgspec
 
-from chaosctl.analysis.facts.downtimes import downtimes_of
+from chaosctl.analysis.facts.node_lifetimes import downtimes_of
 from chaosctl.recording.event_types.consensus import Suspected, SuspicionChange, Trusted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording

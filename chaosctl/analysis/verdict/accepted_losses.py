@@ -26,7 +26,7 @@ from chaosctl.analysis.verdict.blame import damage_seen_ns
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.analysis.verdict.losses import faults_between, losses_of
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, Verdict, untested
-from chaosctl.experiment.promises import why_loss_is_allowed
+from chaosctl.experiment.guarantees import why_loss_is_allowed
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.recording import Recording

@@ -3,12 +3,12 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.verdict.gap import CoverageGap
-from chaosctl.analysis.verdict.machine import describe_disturbance
+from chaosctl.analysis.verdict.busy_machine import describe_disturbance
+from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.analysis.verdict.overload import OVERLOADED
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, in_report_order
 from chaosctl.experiment.model import ExpectTable
-from chaosctl.recording.files.findings import ThresholdResult
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import as_sentence, plural
 

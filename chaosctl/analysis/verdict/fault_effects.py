@@ -9,9 +9,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.choices import advice_for_open_decision, was_chosen_before
-from chaosctl.analysis.facts.downtimes import nodes_down_at
-from chaosctl.analysis.verdict.gap import CoverageGap
+from chaosctl.analysis.facts.chosen_values import advice_for_open_decision, was_chosen_before
+from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
+from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk

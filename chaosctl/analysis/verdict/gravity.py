@@ -7,7 +7,7 @@ gravest kind, and shrinking must keep that kind, so that a lost write does not s
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
 
-from chaosctl.recording.files.findings import CheckResult, Damage, Rank, Verdict
+from chaosctl.recording.files.verdict_document import CheckResult, Damage, Rank, Verdict
 from chaosctl.support.units import END_OF_TIME
 
 

@@ -30,16 +30,16 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.facts.backlogs import is_backlog_draining
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.analysis.facts.downtimes import downtimes_of, nodes_down_at
+from chaosctl.analysis.facts.node_lifetimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.facts.overloads import saturated_spans
 from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.verdict.advice import capacity_advice, load_key
-from chaosctl.analysis.verdict.machine import describe_busy_machine, time_lost_ns
+from chaosctl.analysis.verdict.busy_machine import describe_busy_machine, time_lost_ns
 from chaosctl.analysis.verdict.overload import describe_backlog
 from chaosctl.analysis.verdict.result import CheckResult, Verdict
 from chaosctl.recording.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import Overdue
+from chaosctl.recording.files.verdict_document import Overdue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import overlapping_spans
 from chaosctl.support.units import NS_PER_S

@@ -27,7 +27,7 @@ from chaosctl.analysis.metrics.latencies import latencies_by_slice, waited_ns
 from chaosctl.analysis.metrics.metric import Observed
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.recording.calls import Call, calls_of
-from chaosctl.recording.files.findings import Evidence, ThresholdResult
+from chaosctl.recording.files.verdict_document import Evidence, ThresholdResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.recording.spans import Span

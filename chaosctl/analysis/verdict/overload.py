@@ -90,7 +90,7 @@ def why_overloaded(recording: Recording) -> OverloadReason | None:
     if reason := describe_backlog(recording) or _describe_lock_conflicts(recording, calm_calls):
         return OverloadReason(reason, rate_advice(recording))
     if not any(call.has_result for call in calm_calls):
-        return None  # A lower rate would not help, and `coverage.py` finds a better explanation.
+        return None  # A lower rate would not help, and `inconclusive.py` finds a better explanation.
     return why_fails_without_faults(recording)
 
 

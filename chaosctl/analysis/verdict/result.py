@@ -15,7 +15,7 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 
 from chaosctl.analysis.verdict.gravity import by_gravity
-from chaosctl.recording.files.findings import (
+from chaosctl.recording.files.verdict_document import (
     Anomaly,
     CheckResult,
     ComparedValue,

@@ -1,8 +1,8 @@
 """The defaults and the checks of a file that tests the user's own node."""
 
 from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.guarantees import DEFAULT_CHECKS
 from chaosctl.experiment.node_model import NodeExperiment
-from chaosctl.experiment.promises import DEFAULT_CHECKS
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.validation.scope import Scope

@@ -18,7 +18,7 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 import msgspec
 
-from chaosctl.recording.files.findings import ThresholdResult
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.support.errors import ExitCode
 
 # sweep and explore: many runs of one experiment, with its own faults or with those that chaosctl chooses.

@@ -16,11 +16,11 @@ from chaosctl.analysis.metrics import depends_on_time
 from chaosctl.analysis.metrics.clients import Window, availability_windows
 from chaosctl.analysis.metrics.failed_requests import FailureReason
 from chaosctl.faults.row import FaultRow, encode_fault
-from chaosctl.recording.files.findings import Verdict, VerdictDocument
 from chaosctl.recording.files.measurements import MeasuredMetric, RunMetrics
 from chaosctl.recording.files.origin import Origin, read_origin
 from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import reasons_by_phase
 from chaosctl.reports.details.tables import threshold_name

@@ -11,9 +11,9 @@ results that are worse than the saved ones (the baseline), and an error that pre
 from collections.abc import Iterator
 
 from chaosctl.experiment.toml.positions import locate
-from chaosctl.recording.files.findings import VerdictDocument
 from chaosctl.recording.files.search_documents import BaselineComparison
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.reports.details import tables
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.summary.incidents import check_groups

@@ -27,8 +27,8 @@ from chaosctl.analysis.verdict.blame import blamed_fault, damage_seen_ns, first_
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.gravity import by_gravity, gravity_of
 from chaosctl.analysis.verdict.losses import Miss, faults_between, first_stale_read, main_losses, step_of
-from chaosctl.recording.files.findings import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Anomaly, CheckResult, CountedAnomaly, Damage, Rank, Verdict
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure

@@ -21,8 +21,8 @@ from chaosctl.analysis.checks.linearizability.diagnosis import MAX_SHOWN_VALID_A
 from chaosctl.analysis.facts.phases import FaultPeriod, end_of_run_ns
 from chaosctl.analysis.facts.request_flow import RequestFlow, first_request
 from chaosctl.recording.calls import calls_of
-from chaosctl.recording.files.findings import CheckResult, Evidence, Verdict
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, Evidence, Verdict
 from chaosctl.reports.details.anomalies import distinct_causes, failed_checks
 from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure

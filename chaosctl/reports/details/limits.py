@@ -36,7 +36,7 @@ from chaosctl.recording.event_types.runner import (
     UnreadTraffic,
 )
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage

@@ -16,9 +16,9 @@ from chaosctl.analysis.verdict.blame import (
     last_fault_before,
 )
 from chaosctl.recording.calls import Call, calls_of
-from chaosctl.recording.files.findings import CheckResult, Rank, ThresholdResult
 from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, Rank, ThresholdResult
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import merge_spans
 from chaosctl.reports.details.anomalies import BlamedFaults, distinct_causes, failed_checks

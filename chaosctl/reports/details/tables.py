@@ -23,9 +23,9 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result, demand_of
 from chaosctl.recording.event_types.runner import LimitReached, Problem
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import ThresholdResult
 from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,

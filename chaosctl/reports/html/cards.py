@@ -13,15 +13,15 @@ from typing import Literal, NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.metrics import measures_damage
-from chaosctl.recording.files.findings import Verdict
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.summary.answers import CONSISTENCY, DOWNTIME, FAULT
+from chaosctl.reports.summary.main_results import CONSISTENCY, DOWNTIME, FAULT
 from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import Summary
-from chaosctl.reports.timeline.outages import listed_outages
+from chaosctl.reports.timeline.shown_outages import listed_outages
 
 AVAILABILITY = "availability"
 

@@ -13,7 +13,7 @@ from html import escape
 
 from chaosctl.analysis.checks.isolation.txns import micro_ops_text
 from chaosctl.recording.calls import Call, calls_of
-from chaosctl.recording.files.findings import Cycle, CycleStep
+from chaosctl.recording.files.verdict_document import Cycle, CycleStep
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import printable
 

@@ -16,9 +16,9 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.leadership import terms_of
-from chaosctl.analysis.facts.order import Row, rows_by_time
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.facts.row_order import Row, rows_by_time
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import Operation

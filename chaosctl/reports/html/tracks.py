@@ -27,7 +27,7 @@ from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import clients_text, outage_text
-from chaosctl.reports.timeline.outages import counted_outages, outages_of_some_clients
+from chaosctl.reports.timeline.shown_outages import counted_outages, outages_of_some_clients
 from chaosctl.reports.wording.fault_text import affected_nodes, fault_clause
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import printable

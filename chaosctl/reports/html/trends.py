@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.analysis.metrics import depends_on_time
-from chaosctl.recording.files.findings import VerdictDocument
 from chaosctl.recording.files.measurements import RunMetrics
 from chaosctl.recording.files.search_documents import CompareDocument, SweepDocument, label_text
 from chaosctl.recording.files.stored_run import StoredRun, read_results
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.searches import sweep_text
 from chaosctl.reports.summary.rows import SummaryRow

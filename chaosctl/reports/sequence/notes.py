@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from chaosctl.analysis.facts.downtimes import own_exits, released_nodes
+from chaosctl.analysis.facts.node_lifetimes import own_exits, released_nodes
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER

@@ -21,8 +21,8 @@ from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import Started
-from chaosctl.recording.files.findings import CheckResult
 from chaosctl.recording.files.stored_run import StoredRun, read_steps
+from chaosctl.recording.files.verdict_document import CheckResult
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import EventRow, Operation
 from chaosctl.reports.details.anomalies import failed_checks

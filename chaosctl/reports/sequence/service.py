@@ -15,8 +15,8 @@ from chaosctl.analysis.verdict.losses import main_losses
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.event_types.runner import NotRecovered
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import CheckResult, Evidence
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NOT_SENT
 from chaosctl.reports.details.tables import overall_value

@@ -15,13 +15,13 @@ from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby, pairwise
 
-from chaosctl.analysis.facts.downtimes import own_exits
+from chaosctl.analysis.facts.node_lifetimes import own_exits
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of, workload_calls
-from chaosctl.recording.files.findings import CheckResult
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult
 from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads

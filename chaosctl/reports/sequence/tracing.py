@@ -21,7 +21,7 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from chaosctl.analysis.facts.order import Row, body_of, rows_in_order
+from chaosctl.analysis.facts.row_order import Row, body_of, rows_in_order
 from chaosctl.analysis.facts.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER

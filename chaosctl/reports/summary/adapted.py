@@ -10,7 +10,7 @@ spite of the fault, or whether a value that it has chosen survives the fault. Th
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from chaosctl.analysis.facts.choices import (
+from chaosctl.analysis.facts.chosen_values import (
     SINGLE_DECREE_WORKLOAD,
     advice_for_chosen_value,
     advice_for_open_decision,

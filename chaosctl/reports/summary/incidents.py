@@ -5,8 +5,8 @@ One duplicate delivery fails five checks of the outbox, and each of them would l
 
 from typing import NamedTuple
 
-from chaosctl.recording.files.findings import CheckResult, ComparedData
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, ComparedData
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable

@@ -8,7 +8,7 @@
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.checks.liveness.absences import single_points_of_failure
+from chaosctl.analysis.checks.liveness.majority_unavailable import single_points_of_failure
 from chaosctl.analysis.facts.handovers import failed_handovers
 from chaosctl.analysis.facts.leadership import overlaps_of
 from chaosctl.analysis.verdict.blame import blamed_fault
@@ -17,8 +17,8 @@ from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.event_types.consensus import CommandRejected
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, ThresholdResult, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.file_calls import file_call_sentences
@@ -26,11 +26,11 @@ from chaosctl.reports.details.loss_sentence import loss_sentence
 from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
 from chaosctl.reports.details.slowness import lasting_slowness
 from chaosctl.reports.details.tables import threshold_name, time_share_words, unit_of
-from chaosctl.reports.summary.causes import likely_causes
+from chaosctl.reports.summary.debugging_hints import likely_causes
 from chaosctl.reports.summary.design import loss_trade_off, role_on_every_node, why_no_failover
 from chaosctl.reports.summary.power_cuts import power_cut_sentences
 from chaosctl.reports.summary.rows import number_text
-from chaosctl.reports.summary.stops import ignored_signals, repeated_steps
+from chaosctl.reports.summary.shutdowns import ignored_signals, repeated_steps
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     format_limits,

@@ -17,7 +17,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from chaosctl.analysis.checks import describe_check
-from chaosctl.recording.files.findings import Verdict
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import failed_checks, has_several_cases
 from chaosctl.reports.details.evidence import Explanation, explain_checks, fact_texts
 from chaosctl.reports.details.tables import check_lines, problem_lines

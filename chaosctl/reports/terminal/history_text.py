@@ -17,7 +17,7 @@ evidence of those that did not pass. Only a history that is not linearizable get
 from collections.abc import Iterator
 
 from chaosctl.analysis.importing.checking import CheckedHistory
-from chaosctl.recording.files.findings import Counterexample
+from chaosctl.recording.files.verdict_document import Counterexample
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import Operation
 from chaosctl.support.text import printable, printable_json

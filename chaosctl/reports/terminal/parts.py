@@ -19,8 +19,8 @@ from chaosctl.reports.details.log_quotes import Quotes
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.sequence.trace import step_sentence
-from chaosctl.reports.summary.answers import CONSISTENCY
 from chaosctl.reports.summary.incidents import comparison_table
+from chaosctl.reports.summary.main_results import CONSISTENCY
 from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import Summary
 from chaosctl.reports.timeline.by_fault import FaultTimeline

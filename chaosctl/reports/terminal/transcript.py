@@ -20,7 +20,7 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from chaosctl.analysis.facts.order import Row, body_of, rows_in_order
+from chaosctl.analysis.facts.row_order import Row, body_of, rows_in_order
 from chaosctl.analysis.facts.variables import change_in, change_words
 from chaosctl.faults.row import FaultRow
 from chaosctl.node.messages import RUNNER

@@ -16,9 +16,9 @@ import re
 from collections.abc import Collection
 
 from chaosctl.analysis.facts.phases import MAJORITY, MINORITY, side_label
-from chaosctl.recording.files.findings import ThresholdResult
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue
 from chaosctl.recording.files.search_documents import ColumnValue
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.support.text import bounds_in_hundredths, with_unit
 from chaosctl.support.units import NS_PER_S
 

@@ -11,14 +11,14 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from chaosctl.analysis.facts.downtimes import downtimes_of
 from chaosctl.analysis.facts.drains import drains_of
+from chaosctl.analysis.facts.node_lifetimes import downtimes_of
 from chaosctl.analysis.facts.phases import ALL
 from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
 from chaosctl.analysis.metrics.downtime import downtime_of
 from chaosctl.analysis.metrics.latencies import Latencies
 from chaosctl.analysis.metrics.outages import outages_of
-from chaosctl.analysis.verdict.machine import delays_of, describe_disturbance, disturbed_spans
+from chaosctl.analysis.verdict.busy_machine import delays_of, describe_disturbance, disturbed_spans
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed

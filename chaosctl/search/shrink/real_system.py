@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.recording.files.findings import Verdict, VerdictDocument
+from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.slow_motion import run_slow_enough

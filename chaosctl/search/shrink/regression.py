@@ -21,7 +21,7 @@ from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.values import Range
 from chaosctl.node.seeds import random_stream
 from chaosctl.recording.calls import calls_of
-from chaosctl.recording.files.findings import Verdict
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.kept_thresholds import forbids_damage

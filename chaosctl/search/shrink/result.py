@@ -6,8 +6,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from chaosctl.experiment.model import Experiment
-from chaosctl.recording.files.findings import Evidence, VerdictDocument
 from chaosctl.recording.files.search_documents import RunSize
+from chaosctl.recording.files.verdict_document import Evidence, VerdictDocument
 from chaosctl.runner.plan import make_plan
 
 MAX_FACTS = 7

@@ -12,7 +12,7 @@ from chaosctl.analysis.verdict.gravity import Gravity, by_gravity, gravity_of
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
-from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan

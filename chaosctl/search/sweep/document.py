@@ -13,10 +13,10 @@ from chaosctl.analysis.verdict.thresholds import threshold_of, without_result
 from chaosctl.experiment.model import Threshold
 from chaosctl.experiment.system_text import system_with_options
 from chaosctl.node.pattern import Tolerated
-from chaosctl.recording.files.findings import ThresholdResult, Verdict
 from chaosctl.recording.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE, SCHEMA_VERSION
 from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
+from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.kept_thresholds import forbids_damage
 from chaosctl.search.schedules import describe_schedule

@@ -12,7 +12,7 @@ The search works on a *model* of the nodes, which leaves out message IDs, true t
     model.py              each node as a state machine, which is learned by running it (model_machine.py)
     fingerprint.py        tells the states of a node apart, whatever objects it holds (type_rules.py, loop_turns.py)
     self_test.py          tests that fingerprints can do so on this Python
-    audit.py              tests that the model has missed no state (also left_out_ids.py and shared_variables.py)
+    audit.py              tests that the model has missed no state (also unmodelled_ids.py and shared_variables.py)
 
 It tries every run of that model:
 
@@ -28,7 +28,7 @@ A violation counts only once it has happened on *live* nodes, which leave out no
     walks.py              a few runs with random steps
     swarm.py              without named bounds, the random simulations of `explore` on the other cores
     counterexample.py     a violation, shortened and written as an ordinary run
-    document.py           the verdict, and what it does not cover (held_fixed.py)
+    document.py           the verdict, and what it does not cover (not_varied.py)
 
 This module lets the searches take turns (`work.py`).
 """

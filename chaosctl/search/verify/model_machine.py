@@ -26,11 +26,11 @@ from chaosctl.node.wire import encode, tag_of
 from chaosctl.runner.cluster.router import decode_envelope, decode_header, decode_object
 from chaosctl.search.verify.fingerprint import fingerprint
 from chaosctl.search.verify.inputs import RESTART, SYNC, Input, is_timer, timer_index, timer_input
-from chaosctl.search.verify.left_out_ids import mark_left_out_ids
 from chaosctl.search.verify.machine import Machine, timer_length_ns
 from chaosctl.search.verify.observations import NodeObservation, observation_in
 from chaosctl.search.verify.order import Position
 from chaosctl.search.verify.scope import BoundedSystem
+from chaosctl.search.verify.unmodelled_ids import mark_left_out_ids
 
 _POINT_REPORT = b'"type":"point_reached"}'
 

@@ -5,7 +5,7 @@ the point. It is a *hit* if the node then reaches the point again, and otherwise
 
 For example, a node renames its snapshot during a compaction. The rename is a *file step*, the moment after it is a
 point, and the compaction is its *lead-up*. One case kills the node there, and another cuts its power. Further cases
-keep other replicas down, so that the node has the *sole copy* of the last writes (`deployment/sole_copy.py`).
+keep other replicas down, so that the node has the *sole copy* of the last writes (`deployment/replica_shutdown.py`).
 """
 
 from collections import defaultdict

@@ -11,7 +11,7 @@ In the order of a run:
     step_fitting.py     fits such a step to the system and the machine
     step_faults.py      begins and ends its faults, while step_load.py steers the clients
     step_failover.py    lets a fault outlast a failover that only the clients can see
-    point_step.py       crashes a node at a point of its file handling, while sole_copy.py keeps other replicas down
+    point_step.py       crashes a node at a point of its file handling, while replica_shutdown.py stops the others
     last_restarts.py    stops it after the final reads, in the ways in which a promise lets it lose data
 
 If clients send the user's own requests in place of a standard workload, `own_requests.py` extends the deployment.

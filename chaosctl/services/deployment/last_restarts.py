@@ -5,7 +5,7 @@ and a stale lock file or half a snapshot can prevent that. So the stops come whe
 down together, because a replica that returns without its data may rightly be rejected by peers that remember it.
 """
 
-from chaosctl.experiment.promises import StopKind
+from chaosctl.experiment.guarantees import StopKind
 from chaosctl.faults.node_faults import KILL_AFTER_S
 from chaosctl.recording.event_types.runner import LastRestart
 from chaosctl.runner.prober import PARALLEL_PROBES

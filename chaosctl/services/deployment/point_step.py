@@ -30,7 +30,7 @@ from chaosctl.runner.journaling.clock import POLL_NS
 from chaosctl.runner.prober import PARALLEL_PROBES
 from chaosctl.runner.recovery import Recovery
 from chaosctl.services.deployment.majority import Majority
-from chaosctl.services.deployment.sole_copy import SoleCopy
+from chaosctl.services.deployment.replica_shutdown import SoleCopy
 from chaosctl.services.experiment.step import FaultStep
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 

@@ -12,7 +12,7 @@ it. The field `during` of the step holds the second fault. An *action* is an adm
 declares, such as a compaction.
 
 A correct system survives each step, because every fault ends, and loses nothing that was synced. But some systems
-promise less: with promise = "no-fsync", the default plan leaves out its step "power-cut". `left_out.py` excludes
+promise less: with promise = "no-fsync", the default plan leaves out its step "power-cut". `skipped_steps.py` excludes
 the steps here too, by the names that they share with the plan.
 """
 
@@ -32,14 +32,14 @@ from chaosctl.node.pattern import majority
 from chaosctl.node.seeds import random_stream
 from chaosctl.services.experiment.connections import has_peers
 from chaosctl.services.experiment.default_plan import FAILOVER_S, HEAD_START_S, MAX_DELAY_S, OUTAGE_S, planned_steps
-from chaosctl.services.experiment.left_out import (
+from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
+from chaosctl.services.experiment.skipped_steps import (
     CRASH_ALL_STEP,
     POWER_CUT_STEP,
     RESTART_IN_PARTITION_STEP,
     RESTART_MAJORITY_STEP,
     left_out_of_draw,
 )
-from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
 from chaosctl.services.experiment.timetable import PlannedStep, needed_s, schedule
 
 QUICK_S = Range(0.02, 0.4)

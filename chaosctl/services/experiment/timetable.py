@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from chaosctl.experiment.fault_table import ONE_LEADER
-from chaosctl.experiment.promises import StopKind
+from chaosctl.experiment.guarantees import StopKind
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Delay

@@ -2,7 +2,7 @@
 
 from typing import get_args
 
-from chaosctl.experiment.promises import StopKind, why_loss_is_allowed
+from chaosctl.experiment.guarantees import StopKind, why_loss_is_allowed
 from chaosctl.services.experiment.model import ServiceExperiment, ServiceSystem
 
 

@@ -11,7 +11,7 @@ recorded.
 import pytest
 
 from chaosctl.analysis.checks.needs import CompleteRun, KnownQuorum, MessageLog, Reported, Sent, Succeeded
-from chaosctl.analysis.verdict.coverage import coverage_gaps
+from chaosctl.analysis.verdict.inconclusive import coverage_gaps
 from chaosctl.recording.records import EventRow, MessageRow
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
 

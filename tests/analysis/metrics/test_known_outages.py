@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.reports.timeline.outages import fault_behind_downtime
+from chaosctl.reports.timeline.shown_outages import fault_behind_downtime
 from tests.analysis.metrics.known_outages import (
     END_MS,
     KINDS,

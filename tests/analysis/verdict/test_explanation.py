@@ -3,12 +3,12 @@
 import pytest
 
 from chaosctl.analysis.verdict.explanation import VerdictGrounds, VerdictReason, explain
-from chaosctl.analysis.verdict.gap import BUSY_MACHINE, CoverageGap
+from chaosctl.analysis.verdict.inconclusive_reason import BUSY_MACHINE, CoverageGap
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.overload import OVERLOADED
 from chaosctl.analysis.verdict.result import Verdict, passed, untested, violated
 from chaosctl.experiment.model import ExpectTable
-from chaosctl.recording.files.findings import ThresholdResult
+from chaosctl.recording.files.verdict_document import ThresholdResult
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 UNTESTED = untested("No read.").with_advice("Read.")

@@ -8,9 +8,9 @@ from chaosctl.analysis.verdict.result import Verdict
 from chaosctl.applications.oracle.judge import judge_trials
 from chaosctl.applications.oracle.verdict.exploration import judge_exploration
 from chaosctl.applications.records.exploration import PlannedTrial, Search, SearchRun
-from chaosctl.recording.files.findings import CheckResult, VerdictDocument
 from chaosctl.recording.files.log_files import read_rows
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, VerdictDocument
 from chaosctl.recording.records import EventRow
 from chaosctl.services.experiment.application_model import ApplicationExpect
 from tests.analysis.checks.recording_builder import RecordingBuilder

@@ -12,7 +12,7 @@ from chaosctl.reports.html import log, page
 from chaosctl.reports.html.compare_table import variant_table
 from chaosctl.reports.html.plots import Scale, availability_spans
 from chaosctl.reports.html.tracks import tracks_of
-from chaosctl.reports.summary.answers import downtime_rows
+from chaosctl.reports.summary.main_results import downtime_rows
 from chaosctl.reports.timeline.facts import facts_about_clients
 from chaosctl.search.compare.document import as_document
 from chaosctl.support.units import NS_PER_MS

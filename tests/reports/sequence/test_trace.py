@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from chaosctl.analysis.facts.order import body_of
+from chaosctl.analysis.facts.row_order import body_of
 from chaosctl.cli.app import app
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.sequence.of_run import trace_of

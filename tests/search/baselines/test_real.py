@@ -13,8 +13,8 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.recording.files.findings import CheckResult, Verdict, VerdictDocument
 from chaosctl.recording.files.search_documents import BaselineComparison
+from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.runner.subjects.pattern import PatternSubject

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.recording.files.findings import CheckResult, Verdict, VerdictDocument
+from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
 from chaosctl.reports.searches import shrink_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import Budget, ShrinkResult, save, shrink

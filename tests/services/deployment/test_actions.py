@@ -7,7 +7,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from chaosctl.analysis.facts.downtimes import own_exits
+from chaosctl.analysis.facts.node_lifetimes import own_exits
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.cli.running import run_one
 from chaosctl.recording.event_types.runner import CommandFailed

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.facts.majorities import FAULT_ONSET_NS, ClusterState
 from chaosctl.cli.running import run_one
-from chaosctl.recording.files.findings import Verdict
 from chaosctl.recording.files.node_logs import read_node_logs
 from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison
 from chaosctl.recording.files.stored_run import read_run
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.ci import junit, markdown
 from chaosctl.reports.html import page
 from chaosctl.runner.planning import load_plan

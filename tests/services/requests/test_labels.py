@@ -9,7 +9,7 @@ import socket
 
 import pytest
 
-from chaosctl.analysis.verdict.coverage import coverage_gaps
+from chaosctl.analysis.verdict.inconclusive import coverage_gaps
 from chaosctl.reports.details.limits import untested_notes
 from chaosctl.services.adapter.guard import UNGUARDED
 from chaosctl.services.process.call_filter import can_filter

@@ -17,7 +17,6 @@ from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, NamedLeaders
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.analysis.facts.downtimes import nodes_down_at
 from chaosctl.analysis.facts.leadership import (
     LeaderChange,
     known_until_ns,
@@ -26,6 +25,7 @@ from chaosctl.analysis.facts.leadership import (
     terms_of,
     view_changes,
 )
+from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.result import CheckResult, Evidence, Rank, overdue, passed
 from chaosctl.node.messages import RUNNER

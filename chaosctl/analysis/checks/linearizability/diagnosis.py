@@ -37,7 +37,7 @@ from chaosctl.analysis.checks.linearizability.shrink import (
 )
 from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage, Evidence, violated
 from chaosctl.recording.calls import Call
-from chaosctl.recording.files.findings import Counterexample, LinearizationStep
+from chaosctl.recording.files.verdict_document import Counterexample, LinearizationStep
 from chaosctl.recording.records import BEFORE_FIRST_ROW
 from chaosctl.support.units import END_OF_TIME
 

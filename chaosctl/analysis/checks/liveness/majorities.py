@@ -8,8 +8,8 @@ The check `progress` does not cover this, because it looks at the system only af
 Nodes are *healthy* if no fault touches them or the links between them. A node is *away* if it is stopped, or wholly cut
 off from the healthy majority. `facts/majorities.py` has the details.
 
-The check has two halves. `leaderless.py` demands that the majority has a leader, and `absences.py` that it answers the
-operations of clients.
+The check has two halves. `majority_leaderless.py` demands that the majority has a leader, and `majority_unavailable.py`
+that it answers the operations of clients.
 
 If the runner repeats a fault after a rest, only the repetition can fail the check. `first_tries` names the faults that
 do not count for this reason.
@@ -18,8 +18,8 @@ do not count for this reason.
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import Timing
-from chaosctl.analysis.checks.liveness.absences import judge_store, single_points_of_failure
-from chaosctl.analysis.checks.liveness.leaderless import judge_election, longest_leaderless_first_try_ns
+from chaosctl.analysis.checks.liveness.majority_leaderless import judge_election, longest_leaderless_first_try_ns
+from chaosctl.analysis.checks.liveness.majority_unavailable import judge_store, single_points_of_failure
 from chaosctl.analysis.checks.needs import CompleteRun
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.advice import not_applicable

@@ -13,7 +13,7 @@ from chaosctl.analysis.facts.balances import (
     replays_of,
     unit_of,
 )
-from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import branches_of, transactions_of, transfer_id_of
 from chaosctl.analysis.verdict.result import CheckResult, ComparedValue, Damage
 from chaosctl.recording.calls import calls_of

@@ -20,7 +20,7 @@ from chaosctl.analysis.checks.evidence import event_evidence
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
-from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import transfer_id_of
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations
 from chaosctl.analysis.verdict.result import CheckResult, passed, untested, violated

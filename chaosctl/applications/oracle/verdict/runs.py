@@ -7,9 +7,9 @@ counts: it may have been cut short, or *disturbed* by another instance, as throu
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.checks.liveness.outages import find_outage
-from chaosctl.analysis.verdict.coverage import coverage_gaps
-from chaosctl.analysis.verdict.gap import BUSY_MACHINE
+from chaosctl.analysis.checks.liveness.failed_recovery import find_outage
+from chaosctl.analysis.verdict.inconclusive import coverage_gaps
+from chaosctl.analysis.verdict.inconclusive_reason import BUSY_MACHINE
 from chaosctl.analysis.verdict.liveness import decide_overdue
 from chaosctl.analysis.verdict.result import CheckResult
 from chaosctl.applications.oracle.judge import Judgement, judge_trials

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.recording.calls import Call, calls_of, workload_calls
-from chaosctl.recording.files.findings import CheckResult, Evidence
+from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.milestones import Milestone, milestones_of
 from chaosctl.support.units import NS_PER_MS

@@ -13,8 +13,8 @@ from chaosctl.analysis.facts.phases import FAULTS, MINORITY, Phases
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import Visibility, hashable_set, vanished_writes
 from chaosctl.analysis.verdict.checking import judge_check
-from chaosctl.experiment.promises import election_checks, promised_checks
-from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.experiment.guarantees import election_checks, promised_checks
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 

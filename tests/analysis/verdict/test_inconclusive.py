@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.analysis.verdict.coverage import coverage_gaps, was_stopped
+from chaosctl.analysis.verdict.inconclusive import coverage_gaps, was_stopped
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.judging import assert_says
 from tests.analysis.verdict.runner_events import GROWING_QUEUE, NS, machine_busy, step_ended

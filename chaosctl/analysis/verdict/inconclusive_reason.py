@@ -1,4 +1,4 @@
-"""A reason why a run proves nothing. `coverage.py` collects them."""
+"""A reason why a run proves nothing. `inconclusive.py` collects them."""
 
 from typing import NamedTuple
 

@@ -15,7 +15,7 @@ from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.event_types.runner import FileReverted
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import CheckResult, Rank, VerdictDocument
+from chaosctl.recording.files.verdict_document import CheckResult, Rank, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
 

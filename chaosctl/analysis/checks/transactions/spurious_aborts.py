@@ -23,7 +23,7 @@ from chaosctl.analysis.facts.balances import (
     transfer_calls,
     uses_database_server,
 )
-from chaosctl.analysis.facts.downtimes import nodes_with_disk_loss
+from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.transactions import Branch, branches_of
 from chaosctl.analysis.verdict.result import CheckResult, passed, violated
 from chaosctl.recording.calls import Call

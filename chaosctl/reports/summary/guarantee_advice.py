@@ -5,17 +5,18 @@ A service may guarantee less than chaosctl assumes. The user declares this with 
     If reads may be stale for a while, write promise = "eventual" in [expect].
 
 Wrong advice is dangerous here, because a user who follows it hides a bug. So we first test a promise against the
-recording. A promise either excuses crashes (crash_promises.py), or changes the checks (check_promises.py).
+recording. A promise either excuses crashes (durability_guarantees.py), or changes the checks
+(consistency_guarantees.py).
 """
 
 import json
 
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
-from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.recording.files.findings import VerdictDocument
+from chaosctl.experiment.guarantees import PROMISES, promises_for
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.summary.check_promises import passes_with
-from chaosctl.reports.summary.crash_promises import promise_excusing_crashes
+from chaosctl.reports.summary.consistency_guarantees import passes_with
+from chaosctl.reports.summary.durability_guarantees import promise_excusing_crashes
 
 PROMISES_OF_CHECKS = ("at-least-once", "stale-leader", "no-failover", "eventual", "cache")
 """The promises that change the checks, from the strictest to the most permissive. We advise the first that fits."""

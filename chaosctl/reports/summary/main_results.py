@@ -25,9 +25,9 @@ from chaosctl.analysis.verdict.losses import are_one_cause
 from chaosctl.experiment.model import SIDES
 from chaosctl.faults.wording import NO_ROLES
 from chaosctl.recording.calls import workload_calls
-from chaosctl.recording.files.findings import CheckResult, ThresholdResult, Verdict
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import CheckResult, ThresholdResult, Verdict
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import (
     FoundAnomaly,
@@ -50,7 +50,7 @@ from chaosctl.reports.timeline.outage_words import (
     wider_gap,
     with_bounds_of_longest,
 )
-from chaosctl.reports.timeline.outages import fault_behind_downtime
+from chaosctl.reports.timeline.shown_outages import fault_behind_downtime
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
 from chaosctl.reports.wording.formatting import format_measured, join_nonempty
 from chaosctl.support.text import abbreviate, as_clause, printable

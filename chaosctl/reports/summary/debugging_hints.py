@@ -17,13 +17,13 @@ from chaosctl.analysis.facts.visibility.accesses import kept_somewhere
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import Exited
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.findings import VerdictDocument
 from chaosctl.recording.files.folder import read_log_tail, safe_join
 from chaosctl.recording.files.node_logs import has_timed_logs
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.summary.crash_promises import promise_excusing_crashes
-from chaosctl.reports.summary.promises import promise_advice
+from chaosctl.reports.summary.durability_guarantees import promise_excusing_crashes
+from chaosctl.reports.summary.guarantee_advice import promise_advice
 from chaosctl.reports.wording.formatting import format_rounded
 from chaosctl.support.units import NS_PER_S
 
