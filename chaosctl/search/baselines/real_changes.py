@@ -15,7 +15,7 @@ The machine can also inflate the saved losses, and every later job would pass. `
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import comb, floor
-from statistics import median
+from statistics import median, median_high
 
 from msgspec.structs import replace
 
@@ -78,11 +78,11 @@ def why_unusable(runs: Sequence[BaselineRun], tolerance: float | None) -> str:
     return ""
 
 
-def needs_more_runs(saved: Sequence[BaselineRun], first: Sequence[BaselineRun], tolerance: float | None) -> bool:
-    """Return whether a job's first run looks worse than the baseline. `first` is empty if that run was unknown."""
+def needs_more_runs(saved: Sequence[BaselineRun], so_far: Sequence[BaselineRun], tolerance: float | None) -> bool:
+    """Return False if most of a job's runs so far are clear of each limit, so that one outlier costs only two more."""
     for reference in _references(saved, tolerance):
-        losses = _losses(first, reference.key)
-        if not losses or losses[0].value > reference.limit_of_first_run:
+        values = [loss.value for loss in _losses(so_far, reference.key)]
+        if not values or len(values) < len(so_far) or median_high(values) > reference.limit_of_first_run:
             return True
     return False
 

@@ -66,7 +66,9 @@ class Service:
 
 
 def job(saved, now, tolerance=None):
-    count = RUN_COUNT if needs_more_runs(saved, now[:1], tolerance) else 1
+    count = 1
+    while count < RUN_COUNT and needs_more_runs(saved, now[:count], tolerance):
+        count += 1
     comparison = BaselineComparison(experiment="x", file="x", worse=0, changes=[], real_runs=count)
     return judge(comparison, saved, now[:count], tolerance)
 
@@ -264,3 +266,11 @@ def test_noisy_runs_of_a_busy_machine_are_not_saved(chaosctl, monkeypatch):
     monkeypatch.setattr("chaosctl.cli.baselines.measure_speed", lambda: CpuSpeed(50, 2, 0.5))
     assert "overloaded" in chaosctl("--save-baseline", [SAME] * 4 + [SLOWER] * 3, exit_code=4)
     assert not Path("one.baseline.json").exists()
+
+
+def test_an_outlier_in_the_first_run_costs_only_two_more_runs():
+    random = Random(1)
+    usual, slow = Service(jitter_s=0).runs(random), Service(timer_s=2).runs(random)
+    outlier = job(usual, [slow[0], *usual[1:]])
+    assert (outlier.verdict, outlier.real_runs) == ("pass", 3)
+    assert job(usual, [slow[0], usual[0], *slow[2:]]).verdict == "fail"
