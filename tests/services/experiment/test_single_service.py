@@ -191,6 +191,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service_file().replace("start =", "strat ="), 'unknown key "strat". Did you mean "start"?'),
         # Services that already run.
         (service_file(service_keys='endpoints = ["http://10.0.0.1:80"]'), "cannot be combined with `endpoints`"),
+        (running_service_file('"http://10.0.0.1:99999"'), "Port out of range"),
         (running_service_file('"10.0.0.1:8080"'), "must be an address without a path"),
         (running_service_file('"http://a:80", "http://b:80"', "nodes = 3"), "must be 2, one for each endpoint"),
         (running_service_file('"http://a:80"', faults='[{ kind = "crash", target = "n1" }]'), "Use a command fault"),
