@@ -34,7 +34,7 @@ pattern = "raft-election"
 nodes = 5
 
 [system.options]
-heartbeat = "{heartbeat_ms}ms"
+heartbeat_interval = "{heartbeat_ms}ms"
 election_timeout_min = "{min_ms}ms"
 election_timeout_max = "{max_ms}ms"
 pre_vote = false

@@ -38,12 +38,12 @@ ETCD = 'service.kind = "etcd"'
 RAFT = """
 pattern = "raft"
 [system.options]
-heartbeat = "100ms"
+heartbeat_interval = "100ms"
 election_timeout_min = "1s"
 election_timeout_max = "2s"
 pre_vote = false
 request_timeout = "7s"
-retry = "7s"  # A follower of etcd forwards a request only once, even if its leader has crashed.
+retry_interval = "7s"  # A follower of etcd forwards a request only once, even if its leader has crashed.
 """
 
 RUNS = 5

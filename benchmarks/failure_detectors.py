@@ -28,7 +28,7 @@ workload = {{ clients = 1, script = [{{ at = "0ms", node = "n1", f = "suspects" 
 pattern = "failure-detector"
 nodes = 2
 roles = {{ monitor = ["n1"], watched = ["n2"] }}
-options = {{ detector = "nfd-s", heartbeat = "{PERIOD_S}s" }}
+options = {{ detector = "nfd-s", heartbeat_interval = "{PERIOD_S}s" }}
 
 [network]
 latency = {{ distribution = "exponential", mean = "{MEAN_DELAY_S}s" }}

@@ -24,7 +24,7 @@ workload = {{ clients = 1, options = {{ keys = 1 }} }}
 [system]
 pattern = "eventual"
 nodes = {REPLICAS}
-options = {{ ask = "quorum", stamps = "wall", gossip = "0ms", read_repair = false, handoff = false }}
+options = {{ ask = "quorum", timestamps = "wall", gossip_interval = "0ms", read_repair = false, handoff = false }}
 """
 
 DURATION = {Size.TINY: "100ms", Size.NORMAL: "16s", Size.LONG: "160s"}

@@ -34,9 +34,9 @@ PROTOCOLS = (
     # Per participant: a step and its answer. Syncs: begin, two steps, end.
     Protocol("saga", messages=4, syncs=4),
     # Half message, ack, commit, deliver, ack. Syncs: half message, debit, commit, credit, done.
-    Protocol("message-transaction", messages=5 + FORWARDING, syncs=5),
+    Protocol("transactional-message", messages=5 + FORWARDING, syncs=5),
     # Deliver, ack. Syncs: debit, credit, done. The periodic reconciliation is no part of a transfer.
-    Protocol("outbox", messages=2 + FORWARDING, syncs=3, overrides=("system.options.reconcile=1h",)),
+    Protocol("outbox", messages=2 + FORWARDING, syncs=3, overrides=("system.options.reconcile_interval=1h",)),
 )
 
 
@@ -48,6 +48,6 @@ def measure(size: Size) -> Iterator[Row]:
     for protocol in PROTOCOLS:
         run = simulate(experiment, f"system.pattern={protocol.pattern}", *workload, *protocol.overrides)
         assert run.verdict.verdict == "pass", run.verdict.why
-        messages, syncs = run.metrics.value("messages-per-operation"), run.metrics.value("syncs-per-operation")
+        messages, syncs = run.metrics.value("messages-per-operation"), run.metrics.value("fsyncs-per-operation")
         yield near_count(f"{protocol.pattern}: messages", messages, expected=protocol.messages)
         yield near_count(f"{protocol.pattern}: syncs", syncs, expected=protocol.syncs)

@@ -16,7 +16,7 @@ GOALS_S = {
     "raft-election": 30,
     "two-phase-commit": 30,
     "tcc": 30,
-    "message-transaction": 30,
+    "transactional-message": 30,
     "outbox": 30,
     "paxos": 60,
 }

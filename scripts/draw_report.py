@@ -63,7 +63,7 @@ PICTURES = {
     "xa": (["two-phase-commit/manager-crash"], DIAGRAM),
     "tcc": (["tcc/manager-crash"], DIAGRAM),
     "message-table": (["outbox/resend"], DIAGRAM),
-    "message-transaction": (["message-transaction/producer-crash"], DIAGRAM),
+    "transactional-message": (["transactional-message/producer-crash"], DIAGRAM),
     "paxos": (["paxos/duel"], DIAGRAM),
 }
 """The experiments and the view of each picture, by its name. Several experiments give the page of `compare`."""

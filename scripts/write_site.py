@@ -38,7 +38,7 @@ GALLERY = {
     "AP store": "cap/eventual",
     "BASE": "orders/partition",
     "XA two-phase commit": "two-phase-commit/manager-crash",
-    "Message transaction": "message-transaction/producer-crash",
+    "Transactional message": "transactional-message/producer-crash",
     "TCC": "tcc/lost-try",
     "Local message table (outbox)": "outbox/resend",
     "Paxos, a duel of proposers": "paxos/duel",

@@ -34,7 +34,7 @@ TOPICS = (
     Topic("BASE", "run orders/partition", ("base/", "orders/")),
     Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
     Topic("TCC", "run tcc/lost-try"),
-    Topic("transactional message", "run message-transaction/producer-crash"),
+    Topic("transactional message", "run transactional-message/producer-crash", synonym="message transaction"),
     Topic("transactional outbox", "run outbox/resend", ("outbox/",), synonym="local message table"),
     # The duel is simulated, because it is a race of milliseconds that real processes do not repeat.
     Topic("Paxos", "run --simulate paxos/duel"),
@@ -48,7 +48,15 @@ TOPICS = (
 )
 
 _ELECTIONS = ("takeover/", "elections/", "raft-election/", "bully/", "ring/", "lease/")
-_TRANSACTIONS = ("transactions/", "transfers/", "two-phase-commit/", "tcc/", "saga/", "outbox/", "message-transaction/")
+_TRANSACTIONS = (
+    "transactions/",
+    "transfers/",
+    "two-phase-commit/",
+    "tcc/",
+    "saga/",
+    "outbox/",
+    "transactional-message/",
+)
 
 SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Distributed, do not distribute, sub-services, microservices, splitting.
@@ -83,7 +91,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "网络分区 网络故障": ("cap/", "split-brain/", "partial-links/"),
     # The letters of BASE: basically available, soft state, eventually consistent.
     "基本可用 主要可用 软状态 basically-available soft-state": ("base/", "orders/"),
-    "最终一致性 eventually-consistent": ("base/", "orders/", "eventual/", "message-transaction/", "outbox/"),
+    "最终一致性 eventually-consistent": ("base/", "orders/", "eventual/", "transactional-message/", "outbox/"),
     # Distributed transaction.
     "分布式事务": _TRANSACTIONS,
     # Two-phase commit, transaction manager, resource manager, coordinator.
@@ -95,11 +103,11 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Trade, placing an order, order.
     "交易 下单 订单": ("orders/", "base/"),
     # Transactional message, broker, prepared or half message, checking back, message queue.
-    "消息事务 事务消息 消息中间件 预备消息 半消息 回查 消息队列 mq": ("message-transaction/",),
+    "消息事务 事务消息 消息中间件 预备消息 半消息 回查 消息队列 mq message-transaction": ("transactional-message/",),
     # Local transaction, local message table, producer, consumer, periodic scan.
     "本地事务 本地消息表 消息生产方 消息消费方 定时扫描 local-message-table": ("outbox/",),
     # Retry, sending again, idempotence.
-    "重试 重试发送 幂等": ("outbox/lossy", "outbox/no-dedup", "saga/no-idempotence", "two-phase-commit/no-retry"),
+    "重试 重试发送 幂等": ("outbox/lossy", "outbox/not-idempotent", "saga/not-idempotent", "two-phase-commit/no-retry"),
     # Compensation, compensating message, rollback.
     "补偿 业务补偿消息 回滚 compensation": ("outbox/refusals", "saga/"),
     # Reconciling and correcting accounts.

@@ -72,6 +72,9 @@ def _threshold_table(parts: re.Match[str]) -> TomlTable:
 KEYS_WITH_NODES = ("target", "from", "to", "groups", "node", "random")
 TABLES_WITH_NODES = ("when", "until", "match")
 
+ROLE_IN_POINT = re.compile(r"(?:^|(?<=/))[a-z0-9-]+(?=\.)")
+"""Finds "coordinator" in `n1/coordinator.decision:pre`."""
+
 
 def write_out_targets(data: TomlTable, pattern: Pattern) -> None:
     """Replace the pattern's `target_words` in the faults and links. A node or a region of that name comes first."""
@@ -83,6 +86,16 @@ def write_out_targets(data: TomlTable, pattern: Pattern) -> None:
     _replace_words(network.get("links"), words)
 
 
+def write_out_role_names(system: TomlTable, pattern: Pattern) -> None:
+    """Replace the `target_words` in `roles`, so that one file can place the participants of several patterns."""
+    roles = system.get("roles")
+    if not isinstance(roles, dict):
+        return
+    for word, role in pattern.target_words.items():
+        if word in roles and role in pattern.roles and role not in roles:
+            roles[role] = roles.pop(word)
+
+
 def _replace_words(value: object, words: Mapping[str, str]) -> object:
     """Return a name with its replacement, and change a list or a table in place."""
     if isinstance(value, str):
@@ -92,6 +105,8 @@ def _replace_words(value: object, words: Mapping[str, str]) -> object:
     elif isinstance(value, dict):
         for key in value.keys() & {*KEYS_WITH_NODES, *TABLES_WITH_NODES}:
             value[key] = _replace_words(value[key], words)
+        if isinstance(value.get("point"), str):
+            value["point"] = ROLE_IN_POINT.sub(lambda role: words.get(role[0], role[0]), value["point"])
     return value
 
 

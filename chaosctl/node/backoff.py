@@ -3,7 +3,7 @@
 A node cannot tell a lost message from one that waits in the queue of an overloaded node. If it resent each message at a
 fixed interval, the duplicates would keep that queue full long after the overload has ended. So the waits double:
 
-    retry = 50 ms    wait 50 ms, send, wait 100 ms, send, wait 200 ms, send, wait 400 ms, send, wait 400 ms, ...
+    retry_interval = 50 ms   wait 50 ms, send, wait 100 ms, send, wait 200 ms, send, wait 400 ms, send, wait 400 ms, ...
 
 They are capped, because the last wait of an outage delays the recovery. All but the first have jitter, so that messages
 which failed together are not retried together. This follows gRPC's connection backoff.
@@ -28,7 +28,7 @@ class Backoff:
     starts as if that many waits had already passed.
     """
 
-    def __init__(self, role: Role[Any], option: str = "retry", earlier_waits: int = 0) -> None:
+    def __init__(self, role: Role[Any], option: str = "retry_interval", earlier_waits: int = 0) -> None:
         self._role = role
         self._option = option
         self._factor: int = min(2**earlier_waits, role.max_backoff_factor)

@@ -34,7 +34,7 @@ PATTERNS: dict[str, str] = {
     "two-phase-commit": "chaosctl.patterns.transactions.two_phase_commit:TWO_PHASE_COMMIT",
     "tcc": "chaosctl.patterns.transactions.tcc:TCC",
     "saga": "chaosctl.patterns.transactions.saga:SAGA",
-    "message-transaction": "chaosctl.patterns.transactions.message_transaction:MESSAGE_TRANSACTION",
+    "transactional-message": "chaosctl.patterns.transactions.transactional_message:TRANSACTIONAL_MESSAGE",
     "outbox": "chaosctl.patterns.transactions.outbox:OUTBOX",
 }
 

@@ -25,7 +25,7 @@ from chaosctl.reports.timeline.facts import Fact
 from chaosctl.runner.plan import Plan
 from chaosctl.support.units import NS_PER_MS
 
-DOUBT_CHECK = "nothing-in-doubt"
+DOUBT_CHECK = "no-in-doubt-transactions"
 """By naming this check, a pattern declares that its participants wait for a decision after their event `prepared`."""
 
 # These times are for a local network. They grow with the timeouts on a slow one.

@@ -43,7 +43,7 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
 
     If the remedy switches to another pattern, only the options that the new pattern knows are kept. If the new pattern
     has only some of the old roles, it runs only on the nodes that had these roles, so that each node keeps its data.
-    For example, `outbox` has no transaction manager, so it drops that node of `tcc`.
+    For example, `outbox` has no coordinator, so it drops that node of `tcc`.
     """
     cured = game.file.copy()
     system = cured.document["system"]
@@ -53,7 +53,8 @@ def with_remedy(game: Game, remedy: Remedy) -> GameFile:
     if system["pattern"] != game.file.document["system"]["pattern"]:
         system.pop("roles", None)
         placement = game.plan.subject.placement
-        roles = pattern.roles.keys() - pattern.optional_roles
+        old_names = load_pattern(game.file.document["system"]["pattern"]).target_words
+        roles = {old_names.get(role, role) for role in pattern.roles.keys() - pattern.optional_roles}
         if roles < placement.keys():
             system["nodes"] = [node for node in game.info.nodes if any(node in placement[role] for role in roles)]
         known = pattern.options.__struct_fields__

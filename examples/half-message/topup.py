@@ -1,4 +1,4 @@
-"""A phone is topped up with a message transaction, as in RocketMQ. Each service has its own tables.
+"""A phone is topped up with a transactional message, as in RocketMQ. Each service has its own tables.
 
     client --> bank --> broker --> phones
 

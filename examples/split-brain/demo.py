@@ -19,7 +19,7 @@ money through all nodes. For 1.5 s, a partition separates two nodes from three.
 """
 
 CONCLUSION = """
-The line rule = "majority" in the experiment file prevents the loss.
+The line quorum = "majority" in the experiment file prevents the loss.
 In return, two nodes were unavailable during the partition.
 Evidence:   {chaosctl} run {file}
 Next page:  docs/tutorial.md"""
@@ -28,15 +28,15 @@ Next page:  docs/tutorial.md"""
 def main() -> int:
     """Summarize both runs. Return 0, or the exit code of a run that ended unexpectedly."""
     print(INTRODUCTION, flush=True)
-    print('Run 1: both sides accept writes (rule = "none")', flush=True)
+    print('Run 1: both sides accept writes (quorum = "none")', flush=True)
     both = run("both-sides-serve.toml")
     if both["verdict"]["verdict"] != "fail":
         return tell_surprise(both)
     tell_sides(both)
-    overdrawn = f" The account was overdrawn by {money}." if (money := metric(both, "overdrawn")) else ""
+    overdrawn = f" The account was overdrawn by {money}." if (money := metric(both, "overdraft")) else ""
     print(f"  ✗ {metric(both, 'lost-writes')} acknowledged writes were lost after the partition.{overdrawn}")
 
-    print('\nRun 2: only a majority accepts writes (rule = "majority")', flush=True)
+    print('\nRun 2: only a majority accepts writes (quorum = "majority")', flush=True)
     majority = run("smaller-side-refuses.toml")
     if majority["verdict"]["verdict"] != "pass":
         return tell_surprise(majority)

@@ -230,7 +230,7 @@ def test_values_are_compared_exactly(check, rows, options, code):
 
 
 SET_FULL = ["--check", "set-full"]
-COUNTER_SUMS = ["--check", "counter-sums"]
+COUNTER_BOUNDS = ["--check", "counter-bounds"]
 BANK_TRANSFER = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amount":5}']
 
 
@@ -241,14 +241,14 @@ BANK_TRANSFER = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"
         (["0 add 1", "1 add 2", "0 read null = [1]"], SET_FULL, FAIL),
         (["0 add 1", "0 read null = [1]", "1 add 2"], SET_FULL, UNKNOWN),
         (["0 add 1", "0 add 1 = info", "1 read null = []"], SET_FULL, FAIL),
-        (["0 add 1", "1 add 2", "0 read null = 3"], COUNTER_SUMS, PASS),
-        (["0 add 1", "1 add 2", "0 read null = 2"], COUNTER_SUMS, FAIL),
-        (["0 read null = 0", "1 add 2"], COUNTER_SUMS, UNKNOWN),
+        (["0 add 1", "1 add 2", "0 read null = 3"], COUNTER_BOUNDS, PASS),
+        (["0 add 1", "1 add 2", "0 read null = 2"], COUNTER_BOUNDS, FAIL),
+        (["0 read null = 0", "1 add 2"], COUNTER_BOUNDS, UNKNOWN),
         (["0 add 1", "0 read null = [0,1]"], [*SET_FULL, "--initial", "[0]"], PASS),
         (["0 add 1", "0 read null = [0,1]", "0 read null = [1]"], [*SET_FULL, "--initial", "[0]"], FAIL),
         (["0 enqueue 1", "0 drain null = [1]"], ["--initial", "[5]"], FAIL),
         (["0 enqueue 1", "0 drain null = [5,1]"], ["--initial", "[5]"], PASS),
-        (["0 add 1", "0 read null = 8"], [*COUNTER_SUMS, "--initial", "7"], PASS),
+        (["0 add 1", "0 read null = 8"], [*COUNTER_BOUNDS, "--initial", "7"], PASS),
         (["0 add 1", "0 read null = [1,1]"], [], FAIL),
         (["0 write 1", "0 cas 5"], [], BAD_INPUT),
         (["0 acquire null"], ["--initial", "5"], BAD_INPUT),
@@ -258,8 +258,8 @@ BANK_TRANSFER = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"
         (["0 generate null = 7"], [], UNKNOWN),
         (["0 add [1,5]", "0 read [1,null] = [1,[5]]"], SET_FULL, PASS),
         (["0 add [1,5]", "0 add [2,6]", "0 read [1,null] = [1,[5]]", "0 read [2,null] = [2,[]]"], SET_FULL, FAIL),
-        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,11]"], COUNTER_SUMS, PASS),
-        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,6]"], COUNTER_SUMS, FAIL),
+        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,11]"], COUNTER_BOUNDS, PASS),
+        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,6]"], COUNTER_BOUNDS, FAIL),
         (["0 write 1", "0 write 2", "1 read null = [1,2]"], [], PASS),  # Writes count as adds.
         (["0 write 1", "0 write 2", "1 read null = [2]"], [], FAIL),
         (["0 echo 1 = true"], [], FAIL),

@@ -25,7 +25,7 @@ POINTS_OF_NO_RETURN = {
     "tcc": {"coordinator": "logging its decision", "participant": "acknowledging Try"},
     "saga": {"coordinator": "logging the saga,", "participant": "receiving the credit"},
     "outbox": {"producer": "its local commit", "consumer": "receiving the message"},
-    "message-transaction": {
+    "transactional-message": {
         "producer": "its local commit",
         "broker": "acknowledging the half message",
         "consumer": "receiving the message",
@@ -93,8 +93,8 @@ def test_outcome_turns_where_the_textbook_says(pattern):
         ("tcc", "coordinator", "the first Try", "Cancel.*n2 released.*n3 had nothing to release"),
         ("saga", "participant", "committing the debit", "sees failure.*on restart .*n2 refunded"),
         ("outbox", "consumer", "its local commit", "sees success on restart .*relay.*ignored the duplicate"),
-        ("message-transaction", "producer", "its local commit", 'no response on restart .*checked back.*"commit"'),
-        ("message-transaction", "producer", "the broker saved", "checked back.*deleted the half message"),
+        ("transactional-message", "producer", "its local commit", 'no response on restart .*checked back.*"commit"'),
+        ("transactional-message", "producer", "the broker saved", "checked back.*deleted the half message"),
         ("paxos", "proposer", "sending accept to one", "n2 accepted 7 in ballot 1.n1; n2 proposed 7"),
     ],
 )
@@ -103,7 +103,7 @@ def test_recovery_is_that_of_the_textbook(pattern, actor, action, recovery):
 
 
 @pytest.mark.ci_rows(2)
-@pytest.mark.parametrize("pattern", ["outbox", "paxos", "two-phase-commit", "tcc", "saga", "message-transaction"])
+@pytest.mark.parametrize("pattern", ["outbox", "paxos", "two-phase-commit", "tcc", "saga", "transactional-message"])
 def test_each_copied_trigger_crashes_one_node_under_the_default_workload(pattern):
     for step in steps_of(pattern):
         fault = f'[[faults]]\nkind = "crash"\nrestart_after = "100ms"\n{step.when}'
@@ -115,10 +115,10 @@ def test_each_copied_trigger_crashes_one_node_under_the_default_workload(pattern
 @pytest.mark.parametrize(
     ("pattern", "broken", "actor", "action"),
     [
-        ("tcc", "no-idempotence", "participant", "confirming"),
-        ("outbox", "no-dedup", "consumer", "its local commit"),
-        ("message-transaction", "no-dedup", "consumer", "its local commit"),
-        ("message-transaction", "no-check", "producer", "its local commit"),
+        ("tcc", "not-idempotent", "participant", "confirming"),
+        ("outbox", "not-idempotent", "consumer", "its local commit"),
+        ("transactional-message", "not-idempotent", "consumer", "its local commit"),
+        ("transactional-message", "no-check-back", "producer", "its local commit"),
         ("paxos", "own-value", "proposer", "a majority accepted"),
     ],
 )
@@ -135,7 +135,7 @@ def test_report_says_that_the_point_after_an_rpc_follows_the_response():
     assert circumstances_of(crash, recording.events) == " after the response to try"
 
 
-@pytest.mark.parametrize("pattern", ["outbox", "message-transaction"])
+@pytest.mark.parametrize("pattern", ["outbox", "transactional-message"])
 @pytest.mark.parametrize(("word", "actor"), [("producer",) * 2, ("consumer",) * 2, ("sender", "producer")])
 def test_actor_as_a_target_is_offered_its_triggers(pattern, word, actor):
     with pytest.raises(BadInput, match=re.escape(step_after(pattern, actor, "its local commit").when)):

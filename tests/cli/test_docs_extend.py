@@ -91,7 +91,7 @@ def test_the_election_passes_until_a_leader_needs_no_majority(repository):
     assert result.verdict == "pass", result.why
     (repository / "turns.py").write_text(FILES["turns.py"].replace("majority(len(self.nodes))", "1"))
     checks = simulate(repository / "turns.toml").checks
-    assert checks["quorum-backed"].result == checks["leader-is-followed"].result == "fail"
+    assert checks["elected-by-quorum"].result == checks["leader-is-followed"].result == "fail"
     assert checks["leader-is-followed"].why in " ".join(PAGE.split())
 
 

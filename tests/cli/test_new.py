@@ -108,7 +108,7 @@ def test_a_built_in_experiment_is_copied_under_its_own_name(run_new, tmp_path):
 def test_a_demonstration_that_is_fixed_says_so(more):
     demonstration = ["run", "--simulate", "split-brain/two-three-both-serve", *more]
     broken = CliRunner().invoke(app, demonstration)
-    fixed = CliRunner().invoke(app, [*demonstration, "--set", "system.options.rule=majority"])
+    fixed = CliRunner().invoke(app, [*demonstration, "--set", "system.options.quorum=majority"])
     assert (broken.exit_code, fixed.exit_code) == (0, 1)
     assert "NO CHECK FAILED" in fixed.output.splitlines()[0]
     assert ["acknowledged writes lost" in each.output for each in (broken, fixed)] == [True, False]

@@ -66,5 +66,5 @@ def test_a_terminal_shows_what_the_run_waits_for_and_no_stray_control_codes(tmp_
         with open(ours, "rb", buffering=0) as terminal, suppress(OSError):  # Linux reports the end as an error.
             while chunk := terminal.read(4096):
                 shown += chunk
-    assert re.search(rb"waiting for +leader-agreed to pass, \d of at most 3 s", shown)
+    assert re.search(rb"waiting for +leader-agreement to pass, \d of at most 3 s", shown)
     assert not re.search(rb"(?<!\x1b)\[K", shown)

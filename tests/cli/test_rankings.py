@@ -28,7 +28,7 @@ class Hardware(NamedTuple):
 
 HARDWARE = [Hardware(1, 1), Hardware(0.1, 1), Hardware(10, 1), Hardware(1, 0.1), Hardware(1, 10)]
 COORDINATED = ("two-phase-commit", "tcc", "saga")
-WITH_MESSAGES = ("message-transaction", "outbox")
+WITH_MESSAGES = ("transactional-message", "outbox")
 EARLY = ("faults[0].at=200ms", "duration=700ms")
 """Shortens the crash of a participant to what the tests look at."""
 
@@ -74,7 +74,7 @@ def test_a_transfer_waits_for_the_round_trips_and_syncs_that_the_guide_counts(ru
         "two-phase-commit": (4, 2),
         "tcc": (3, 4),
         "saga": (3, 4),
-        "message-transaction": (3, 2),
+        "transactional-message": (3, 2),
         "outbox": (2, 1),
     }
     for pattern, (trips, syncs) in counts.items():
@@ -154,7 +154,9 @@ def test_an_election_adds_a_few_round_trips_and_syncs_to_the_timeout(run, hardwa
     renewal_s = max(0.02, 2 * step_s)  # A holder gives up a request for the lease when the next one is due.
     short = ["duration=2s", "grace=0s", "workload.rate=10"]
     failovers_s = [run(f"takeover/{name}", *short).metric("failover-time") for name in ("raft", "bully", "ring")]
-    failovers_s.append(run("takeover/lease", *short, f"system.options.renewal={renewal_s}s").metric("failover-time"))
+    failovers_s.append(
+        run("takeover/lease", *short, f"system.options.renewal_interval={renewal_s}s").metric("failover-time")
+    )
     timeout_s, waiting_for_the_crashed_s = 0.2, 0.05
     assert timeout_s - renewal_s <= min(failovers_s)
     assert max(failovers_s) <= timeout_s + waiting_for_the_crashed_s + 5 * step_s

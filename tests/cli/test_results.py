@@ -77,7 +77,7 @@ def calculated_numbers() -> dict[str, str]:
     defaults = LeaderWorkersOptions()
     crash, promotion = tomllib.loads(find_experiment("leader-workers/hot-manual").read_text("utf-8"))["faults"]
     [(crash_ms, _)], [(promotion_ms, _)] = quantities(crash["at"]), quantities(promotion["at"])
-    standby = f"{defaults.suspect} s, {defaults.start_cost} s, {promotion_ms - crash_ms} ms"
+    standby = f"{defaults.failure_timeout} s, {defaults.startup_time} s, {promotion_ms - crash_ms} ms"
     queue = f"{1000 / (5 + 5)}/s, {md1_latency_ms(0.8, 0.95)} ms, {md1_latency_ms(0.9, 0.95)} ms"
     return {
         "What each standby saves, and what it costs": standby,
@@ -159,7 +159,7 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
     assert both_serve > 0
     assert minority_refuses == halves_refuse == 0
     assert rows["availability, sides of two nodes"] == pytest.approx([100, 0, 0], abs=2)
-    election_s = 0.12 + 0.06  # `suspect` and `answer_timeout`.
+    election_s = 0.12 + 0.06  # `failure_timeout` and `response_timeout`.
     assert all(election_s < outage_s < election_s + 0.06 for outage_s in rows["outage, side of three nodes"][:2])
 
 
@@ -216,16 +216,16 @@ def test_separate_services_limit_a_crash_and_replicas_replace_the_crashed_part()
 
 def test_message_patterns_need_one_node_and_the_others_two():
     rows = read_table("transfers/participant-crash")
-    two_phase_commit, tcc, saga, message_transaction, outbox = rows["availability during the fault"]
+    two_phase_commit, tcc, saga, transactional_message, outbox = rows["availability during the fault"]
 
     # The crashed node has 8 of the 30 accounts.
     source_is_up = 22 / 30
     destination_is_up = 21 / 29
     for percent in (tcc, saga):
         assert percent == pytest.approx(100 * source_is_up * destination_is_up, abs=5)
-    for percent in (message_transaction, outbox):
+    for percent in (transactional_message, outbox):
         assert percent == pytest.approx(100 * source_is_up, abs=5)
-    assert 35 < two_phase_commit < min(tcc, saga, message_transaction, outbox)
+    assert 35 < two_phase_commit < min(tcc, saga, transactional_message, outbox)
 
 
 @pytest.mark.parametrize("cost", ["steady-state latency, median", "fsyncs per transfer"])
@@ -362,7 +362,7 @@ def test_an_election_timeout_must_outlast_a_late_heartbeat_and_fit_twice_into_th
     output = read_output("raft-election/jitter")
     lowest_ms, highest_ms = map(float, re.search(r"pass for \w+ from (\d+) ms to (\d+) ms", output).groups())
     assert 50 + 30 < lowest_ms < highest_ms < 1000 / 2
-    assert re.search(r"elections fails .*? from 50 ms .* failover-time fails .*? to 2 s", output)
+    assert re.search(r"leader-changes fails .*? from 50 ms .* failover-time fails .*? to 2 s", output)
 
 
 def test_the_leader_limits_throughput_by_its_messages():

@@ -101,9 +101,9 @@ def test_an_interrupted_search_claims_only_the_seeds_that_it_ran(command, finish
         ("compare a.toml --vary system.nodes=1,3 --vary seed=1,2", "in variants nodes=1 seed=1 and nodes=1 seed=2: "),
         ("compare a.toml --vary system.nodes=3,x", "variant nodes=x: system.nodes: "),
         ("compare a.toml --broken nope", "variant nope: system.broken: "),
-        ("compare b.toml a.toml --set system.options.heartbeat=50ms", "in variant b: "),
-        ("run b.toml a.toml --set system.options.heartbeat=50ms", "in b.toml: "),
-        ("sweep b.toml a.toml --set system.options.heartbeat=50ms", "in b.toml: "),
+        ("compare b.toml a.toml --set system.options.heartbeat_interval=50ms", "in variant b: "),
+        ("run b.toml a.toml --set system.options.heartbeat_interval=50ms", "in b.toml: "),
+        ("sweep b.toml a.toml --set system.options.heartbeat_interval=50ms", "in b.toml: "),
     ],
 )
 def test_an_input_error_names_its_variant(command, error):

@@ -62,7 +62,7 @@ class ForgetsVotes(Voter):
 
 
 class ElectionOptions(Options):
-    heartbeat: Seconds = 0.05
+    heartbeat_interval: Seconds = 0.05
     pauses: list[Seconds] = []  # noqa: RUF012 - msgspec copies it.
     retries: int = 3
     mode: Literal["fast", "safe"] = "safe"
@@ -144,10 +144,10 @@ OPERATIONS_BY_WORKLOAD = {"leadership": ("who-leads",), "register": ("read", "wr
 DIMENSIONS_BY_METRIC = {
     "availability": ("phase", "side", "f", "node"),
     "downtime": ("phase",),
-    "elections": (),
+    "leader-changes": (),
 }
 
-UNIT_BY_METRIC = {"availability": "share", "downtime": "s", "elections": "elections"}
+UNIT_BY_METRIC = {"availability": "share", "downtime": "s", "leader-changes": "elections"}
 
 
 @pytest.fixture(scope="session")

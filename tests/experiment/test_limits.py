@@ -23,11 +23,20 @@ DURATIONS = ["0s", "0.1ns", "1ns", "1000h", "1001h"]
 
 ONLY_COMPARED = {
     *("seed", "nth", "Match.count", "follower", "database", "operations"),
-    *("Threshold.min", "Threshold.max", "Reset.burst", "batch", "snapshot", "limit", "tries", "max_checks"),
+    *(
+        "Threshold.min",
+        "Threshold.max",
+        "Reset.burst",
+        "batch",
+        "snapshot",
+        "max_balance",
+        "max_attempts",
+        "max_checks",
+    ),
 }
 """A run only compares something with these keys, so a huge value costs nothing."""
 
-CHECKED_BY_LOADER = {"nodes", "n", "r", "w", "phase_1", "phase_2", "value_size"}
+CHECKED_BY_LOADER = {"nodes", "n", "r", "w", "prepare_quorum", "accept_quorum", "value_size"}
 
 
 def extremes_of(annotation) -> list:
@@ -135,7 +144,7 @@ def error_of(text: str):
         ('workload = { retries = 20, backoff = "1s" }', "workload.backoff", "6h"),
         ('duration = "1000h"', "duration", "10,000,000"),
         ('duration = "1m"\nworkload.rate = 500_000', "workload.rate", "10,000,000"),
-        ('system.options.heartbeat = "1ns"', "system.options.heartbeat", "1,000,000"),
+        ('system.options.heartbeat_interval = "1ns"', "system.options.heartbeat_interval", "1,000,000"),
         ('faults = [{ kind = "loss", every = "2us", duration = "1us" }]', "faults[0].every", "10000"),
         ("workload.clients = 10_000", "workload.clients", "10,000,000"),
     ],
@@ -147,7 +156,9 @@ def test_error_gives_the_limit_at_the_key_that_exceeds_it(lines, path, limit):
     assert limit in error.what
 
 
-@pytest.mark.parametrize("lines", ['duration = "24h"', 'system.options.retry = "1000h"', 'network.latency = "10s"'])
+@pytest.mark.parametrize(
+    "lines", ['duration = "24h"', 'system.options.retry_interval = "1000h"', 'network.latency = "10s"']
+)
 def test_long_run_or_slow_network_within_the_limits_is_valid(lines):
     assert load(file_of("saga", lines), catalogue())
 

@@ -31,7 +31,7 @@ duration = "20s"
 pattern = "toy-election"
 nodes = 5
 [system.options]
-heartbeat = "20ms"
+heartbeat_interval = "20ms"
 pauses = ["1s", "2m"]
 
 [[network.links]]
@@ -79,7 +79,7 @@ def find_error_paths(text, catalogue):
 def test_valid_file_loads_with_durations_in_seconds(catalogue):
     experiment = load(VALID_EXPERIMENT, catalogue)
     crash, split = experiment.faults
-    assert experiment.system.options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
+    assert experiment.system.options == {"heartbeat_interval": 0.02, "pauses": [1.0, 120.0]}
     assert (crash.restart_after, crash.when.source, crash.when.nth) == (2.0, "leader", 3)
     assert (split.at, split.groups) == ((1.0, 2.0), [["leader", "random"], ["rest"]])
     assert experiment.network.links[0].latency.median == 0.001
@@ -123,8 +123,8 @@ def test_misspelt_kind_hides_no_other_error(catalogue):
 
 
 def test_misspelt_pattern_hides_no_option_error(catalogue):
-    text = write_experiment("toy-elections", system={"options": {"heartbeat": "fast"}})
-    assert find_error_paths(text, catalogue) == ["system.pattern", "system.options.heartbeat"]
+    text = write_experiment("toy-elections", system={"options": {"heartbeat_interval": "fast"}})
+    assert find_error_paths(text, catalogue) == ["system.pattern", "system.options.heartbeat_interval"]
 
 
 def test_invalid_nodes_cause_no_target_errors(catalogue):
@@ -159,7 +159,9 @@ def test_errors_beyond_the_limit_are_only_counted(catalogue):
 @pytest.mark.parametrize(
     ("pattern", "options", "workload", "path"),
     [
-        pytest.param("raft", {"retry": "0s"}, {}, "system.options.retry", id="retries without a pause"),
+        pytest.param(
+            "raft", {"retry_interval": "0s"}, {}, "system.options.retry_interval", id="retries without a pause"
+        ),
         pytest.param("raft", {"snapshot": -1}, {}, "system.options.snapshot", id="negative count"),
         pytest.param("lease", {"drift": 1.0}, {}, "system.options.drift", id="drift of 100 %"),
         pytest.param("two-phase-commit", {"backend": []}, {}, "system.options.backend", id="no backend"),
@@ -191,7 +193,7 @@ def test_reversed_range_is_rejected():
 
 def test_list_of_durations_is_no_timeout(catalogue):
     timeouts = Timeouts(load(MINIMAL_EXPERIMENT, catalogue), catalogue.load_pattern("toy-election"))
-    assert timeouts.seconds_by_option == {"heartbeat": 0.05}
+    assert timeouts.seconds_by_option == {"heartbeat_interval": 0.05}
 
 
 # Faults.

@@ -29,10 +29,16 @@ def targets_of(run):
             'faults = [{ kind = "loss", from = "coordinator", to = { random = "participant" } }]',
             'faults = [{ kind = "loss", from = "transaction-manager", to = { random = "resource-manager" } }]',
         ),
+        ("system.roles.participant = 3", "system.roles.resource-manager = 3"),
+        (
+            'faults = [{ kind = "crash", when = { point = "n1/coordinator.decision:post" } }]',
+            'faults = [{ kind = "crash", when = { point = "n1/transaction-manager.decision:post" } }]',
+        ),
     ],
 )
 def test_short_form_is_saved_as_the_long_one(short, long):
-    assert dump(load(file("tcc", short), catalogue())) == dump(load(file("tcc", long), catalogue()))
+    saved = [dump(load(file("two-phase-commit", form), catalogue())) for form in (short, long)]
+    assert saved[0] == saved[1]
 
 
 def test_strict_bound_is_missed_by_an_equal_value(simulate):
@@ -45,12 +51,12 @@ def test_strict_bound_is_missed_by_an_equal_value(simulate):
     ("pattern", "roles", "sizes", "node_count"),
     [
         ("two-phase-commit", "resource-manager = 3", {"transaction-manager": 1, "resource-manager": 3}, 4),
-        ("tcc", "transaction-manager = 2", {"transaction-manager": 2, "resource-manager": 2}, 4),
-        ("saga", "resource-manager = 1", {"orchestrator": 1, "resource-manager": 1}, 2),
+        ("tcc", "coordinator = 2", {"coordinator": 2, "participant": 2}, 4),
+        ("saga", "participant = 1", {"orchestrator": 1, "participant": 1}, 2),
         ("leader-workers", "worker = 3", {"supervisor": 2, "worker": 3, "arbiter": 5}, 5),
         ("leader-workers", "worker = 2, supervisor = 3", {"supervisor": 3, "worker": 2, "arbiter": 5}, 5),
         ("paxos", "proposer = 2, acceptor = 3, learner = 1", {"proposer": 2, "acceptor": 3, "learner": 1}, 6),
-        ("outbox", "broker = 1", {"broker": 1, "resource-manager": 2}, 3),
+        ("outbox", "broker = 1", {"broker": 1, "participant": 2}, 3),
     ],
 )
 def test_nodes_follow_from_the_counts_of_roles(pattern, roles, sizes, node_count):
@@ -83,9 +89,9 @@ def test_backup_is_the_other_copy_before_and_after_a_failover(simulate):
         ('faults = [{ kind = "crash", target = "each", every = "500ms" }]', 'Write duration = "1.5s"'),
         ("system.roles.broker = 2", "only one broker"),
         ("system.roles.broker = 0", "no cluster"),
-        ('system.roles = { broker = ["n1"], resource-manager = ["n1", "n2"] }', "leaves n3 without a role"),
+        ('system.roles = { broker = ["n1"], participant = ["n1", "n2"] }', "leaves n3 without a role"),
     ],
 )
 def test_what_would_be_guessed_or_ignored_is_refused(line, problem):
     with pytest.raises(BadInput, match=problem):
-        load(file("message-transaction", line), catalogue())
+        load(file("transactional-message", line), catalogue())

@@ -19,7 +19,7 @@ WHOLE_TABLE = ""
 
 RAFT = 'system = { pattern = "raft", nodes = 3 }'
 MAELSTROM = 'duration = "1s"\nsystem = { command = ["true"], nodes = 3 }\nworkload.kind = "key-value"'
-BROKER = 'system = { pattern = "message-transaction", options = { broker = "redis" } }'
+BROKER = 'system = { pattern = "transactional-message", options = { broker = "redis" } }'
 
 
 def fault_of(kind: str, keys: str) -> Fault:

@@ -46,7 +46,7 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
         ("loss", {"target": "n1", "from": "n2"}, "either by `target`"),
         ("loss", {"match": {"message": "accept"}, "message": "accept"}, "inside `match`"),
         ("loss", {"probability": 0.0}, "above 0"),
-        ("bandwidth", {"bytes_per_second": 0}, "of at least 1"),
+        ("bandwidth", {"bytes_per_second": 0}, "from 1 to"),
     ],
 )
 def test_invalid_table_is_rejected_with_a_hint(kind: str, keys: dict[str, Any], message: str) -> None:

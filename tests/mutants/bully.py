@@ -13,7 +13,9 @@ BULLY = (
         name="no-announcement-timeout",
         edits=(
             Edit(
-                "Member.start_election", old="await self.sleep(self.options.suspect)", new="await self.sleep(1_000_000)"
+                "Member.start_election",
+                old="await self.sleep(self.options.failure_timeout)",
+                new="await self.sleep(1_000_000)",
             ),
         ),
         check="availability",
@@ -34,15 +36,15 @@ BULLY = (
             ),
             Edit("Member.start", old="self.is_serving = False", new="self.is_serving = bool(self.coordinator)"),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="bully/old-coordinator-restarts",
     ),
     # Any number of members is a quorum.
     Mutant(
         pattern="bully",
         name="minority-serves",
-        edits=(Edit("BullyOptions.is_quorum", old='if self.rule == "none":', new="if True:"),),
-        check="minority-silent",
+        edits=(Edit("BullyOptions.is_quorum", old='if self.quorum == "none":', new="if True:"),),
+        check="quorum-required",
         schedule="bully/leader-in-minority",
     ),
     # A late announcement of an old term counts as current.
@@ -74,7 +76,7 @@ BULLY = (
                 """,
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="bully/slow-clock",
     ),
     # A restart forgets the term.
@@ -82,7 +84,7 @@ BULLY = (
         pattern="bully",
         name="term-in-memory",
         edits=(Edit("Member.start", old='self.term = self.store.get("term", int, 0)', new="self.term = 0"),),
-        check="terms-grow",
+        check="monotonic-terms",
         schedule="bully/rejoins-deposed-leader",
     ),
 )

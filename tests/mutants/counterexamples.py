@@ -18,6 +18,7 @@ from chaosctl.runner.plan import make_plan
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.verify import Verification
 from chaosctl.search.verify.document import why_not_blamed
+from tests.conftest import plan_of
 from tests.mutants.hunt import PlantedBug, planted_bugs, soak_of
 
 TABLE = Path(__file__).with_suffix(".md")
@@ -78,7 +79,9 @@ def first_violation(job: tuple[PlantedBug, float]) -> list[str]:
 
 
 def _table(bugs: list[PlantedBug], found: set[PlantedBug], seconds: float) -> str:
-    out_of_reach = {bug for bug in bugs if bug not in found and not any(map(_can_decide, bug.checks))}
+    out_of_reach = {
+        bug for bug in bugs if bug not in found and not any(_can_decide(name, bug.pattern) for name in bug.checks)
+    }
     columns = found & set(bugs), set(bugs) - found - out_of_reach, out_of_reach
     text = HEAD.format(seconds=seconds, found=len(columns[0]), total=len(bugs), out_of_reach=len(out_of_reach))
     for pattern in PATTERNS:
@@ -87,9 +90,10 @@ def _table(bugs: list[PlantedBug], found: set[PlantedBug], seconds: float) -> st
     return text
 
 
-def _can_decide(name: str) -> bool:
+def _can_decide(name: str, pattern: str) -> bool:
+    info = plan_of(f'name = "x"\nsystem.pattern = "{pattern}"').describe_run(0, 0, is_simulated=True)
     is_check = name in CLASSES or name in LEVELS
-    return is_check and timing_of(load_check(name)) not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)
+    return is_check and timing_of(load_check(name, info=info)) not in (Timing.TRUE_TIMES, Timing.END_OF_RUN)
 
 
 if __name__ == "__main__":

@@ -221,7 +221,7 @@ EVENTUAL = (
                 new="newer = states",
             ),
         ),
-        check="discarded-for-good",
+        check="no-resurrected-versions",
         schedule="eventual/partition",
     ),
 )

@@ -45,8 +45,8 @@ FAILURE_DETECTOR = (
         edits=(
             Edit(
                 "Watched.send_heartbeats",
-                old="period = self.options.heartbeat",
-                new="period, number = self.options.heartbeat, 0",
+                old="period = self.options.heartbeat_interval",
+                new="period, number = self.options.heartbeat_interval, 0",
             ),
             Edit("Watched.send_heartbeats", old="number = round(self.now() / period) + 1", new="number += 1"),
             Edit(

@@ -18,7 +18,7 @@ LEADER_WORKERS = (
                 new="return 1",
             ),
         ),
-        check="one-leader-serves",
+        check="fencing",
         schedule="leader-workers/partition",
     ),
     # A result counts before the hot standby has it.
@@ -38,7 +38,7 @@ LEADER_WORKERS = (
                 """,
             ),
         ),
-        check="recovery-point",
+        check="no-lost-tasks-on-failover",
         schedule="leader-workers/slow-standby",
     ),
     # An old leader that restarts takes over from its successor.
@@ -52,7 +52,7 @@ LEADER_WORKERS = (
                 new="return False",
             ),
         ),
-        check="manual-means-manual",
+        check="no-automatic-failover",
         schedule="leader-workers/comes-back-unaware",
     ),
     # A cold standby serves without the reports of the workers.
@@ -66,7 +66,7 @@ LEADER_WORKERS = (
                 new="return True",
             ),
         ),
-        check="recovery-point",
+        check="no-lost-tasks-on-failover",
         schedule="leader-workers/cold-partition",
     ),
     # A crash during a failover makes the new leader skip the replay.
@@ -80,7 +80,7 @@ LEADER_WORKERS = (
                 new='is_incomplete = is_switch and self.options.standby == "cold"',
             ),
         ),
-        check="recovery-point",
+        check="no-lost-tasks-on-failover",
         schedule="leader-workers/cold-crash-during-take-over",
     ),
     # Workers delete results that no checkpoint has yet.
@@ -94,7 +94,7 @@ LEADER_WORKERS = (
                 new="safe_tasks = self.finished",
             ),
         ),
-        check="recovery-point",
+        check="no-lost-tasks-on-failover",
         schedule="leader-workers/cold-automatic",
     ),
     # A worker forgets the epoch in a restart.
@@ -102,7 +102,7 @@ LEADER_WORKERS = (
         pattern="leader-workers",
         name="epoch-in-memory",
         edits=(Edit("Worker.start", old="self.epoch, self.leader = obeyed", new='self.epoch, self.leader = 0, ""'),),
-        check="obedience",
+        check="worker-fencing",
         schedule="leader-workers/late-orders",
     ),
     # A task that finished while it waited for a new worker is opened again.
@@ -116,7 +116,7 @@ LEADER_WORKERS = (
                 new="open_tasks = tasks",
             ),
         ),
-        check="one-effect-a-task",
+        check="idempotency",
         schedule="leader-workers/late-results",
     ),
     # A hot standby takes over although the leader had dropped it.
@@ -130,7 +130,7 @@ LEADER_WORKERS = (
                 new="return True",
             ),
         ),
-        check="recovery-point",
+        check="no-lost-tasks-on-failover",
         schedule="leader-workers/dropped-standby",
     ),
     # A leader stops waiting for a silent standby before the arbiters know.
@@ -144,7 +144,7 @@ LEADER_WORKERS = (
                 new="successors = {*self.sessions}",
             ),
         ),
-        check="one-effect-a-task",
+        check="idempotency",
         schedule="leader-workers/cut-off-at-work",
     ),
     # An arbiter promises one epoch to two supervisors.
@@ -186,7 +186,7 @@ LEADER_WORKERS = (
                 new="if False:",
             ),
         ),
-        check="elections",
+        check="leader-changes",
         schedule="leader-workers/cut-from-standby",
     ),
     # Deadlines follow a clock that is set back.

@@ -18,7 +18,7 @@ LEASE = (
                 new="self.highest_token = 0",
             ),
         ),
-        check="terms-grow",
+        check="monotonic-terms",
         schedule="lease/grantors-restart",
     ),
     # A grantor grants again right after a restart.
@@ -28,7 +28,7 @@ LEASE = (
         edits=(
             Edit("Grantor.start", old="self.is_recovering = self.highest_token > 0", new="self.is_recovering = False"),
         ),
-        check="leases-disjoint",
+        check="no-overlapping-leases",
         schedule="lease/grantors-restart",
     ),
     # Neither side of the lease allows for clock drift.
@@ -47,7 +47,7 @@ LEASE = (
                 new="return self.request.sent_at + self.options.duration",
             ),
         ),
-        check="leases-disjoint",
+        check="no-overlapping-leases",
         schedule="lease/slow-holder",
     ),
     # A late release ends a newer grant.
@@ -55,7 +55,7 @@ LEASE = (
         pattern="lease",
         name="blind-release",
         edits=(Edit("Grantor.on_release", old="self.forget(release.token)", new="self.grant = None"),),
-        check="leases-disjoint",
+        check="no-overlapping-leases",
         schedule="lease/gives-back",
     ),
     # The expiry of a grant ends its renewal too.
@@ -63,7 +63,7 @@ LEASE = (
         pattern="lease",
         name="blind-expiry",
         edits=(Edit("Grantor.expire", old="self.forget(token)", new="self.grant = None"),),
-        check="leases-disjoint",
+        check="no-overlapping-leases",
         schedule="lease/renewed",
     ),
     # A grantor grants the lease while another node has it.
@@ -77,7 +77,7 @@ LEASE = (
                 new="if self.is_recovering or ask.token <= self.highest_token:",
             ),
         ),
-        check="leases-disjoint",
+        check="no-overlapping-leases",
         schedule="lease/gives-back",
     ),
     # Two grants are enough, however many grantors there are.
@@ -91,7 +91,7 @@ LEASE = (
                 new="has_majority = len(self.request.grants) >= 2",
             ),
         ),
-        check="quorum-backed",
+        check="elected-by-quorum",
         schedule="lease/gives-back",
     ),
     # A holder goes on leading after its lease has ended.
@@ -106,8 +106,8 @@ LEASE = (
                 new="if self.is_leading:",
             ),
         ),
-        check="minority-silent",
-        schedule="lease/minority-silent",
+        check="quorum-required",
+        schedule="lease/quorum-required",
     ),
     # The resource forgets the highest token in a restart.
     Mutant(
@@ -120,7 +120,7 @@ LEASE = (
                 new="self.highest_token, self.position = 0, saved[1]",
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="lease/resource-restarts",
     ),
 )

@@ -46,13 +46,13 @@ MULTI_PAXOS = (
                 """,
             ),
         ),
-        check="log-agreement",
+        check="state-machine-safety",
         schedule="multi-paxos/hole",
     ),
     # A command that is chosen twice is applied twice.
     Mutant(
         pattern="multi-paxos",
-        name="no-dedup",
+        name="not-idempotent",
         edits=(
             Edit(
                 "Machine.apply",
@@ -95,7 +95,7 @@ MULTI_PAXOS = (
         name="half-quorum",
         edits=(
             Edit(
-                "LogProposer.phase_2_quorum",
+                "LogProposer.accept_quorum",
                 old='return self.options.acceptances_needed(self.placement["acceptor"])',
                 new="return 2",
             ),

@@ -18,7 +18,7 @@ ORDERS = (
                 new='order.asked = self.random.choice(self.placement["stock"])',
             ),
         ),
-        check="sold-once",
+        check="idempotency",
         schedule="orders/answers-lost",
     ),
     # An order is refused as soon as one stock has no unit.
@@ -45,21 +45,21 @@ ORDERS = (
         check="orders-settled",
         schedule="orders/storefront-crash",
     ),
-    # A till charges a repeated request again.
+    # A payment node charges a repeated request again.
     Mutant(
         pattern="orders",
         name="charges-again",
-        edits=(Edit("Till.on_charge", old="if charge.number not in self.charged:", new="if charge.number:"),),
-        check="sold-once",
+        edits=(Edit("Payment.on_charge", old="if charge.number not in self.charged:", new="if charge.number:"),),
+        check="idempotency",
         schedule="orders/answers-lost",
     ),
-    # An order counts as filled although the till never answered.
+    # An order counts as filled although the payment node never answered.
     Mutant(
         pattern="orders",
         name="gives-up-charging",
         edits=(Edit("Storefront.charge", old="continue", new="return"),),
         check="orders-settled",
-        schedule="orders/till-unreachable",
+        schedule="orders/payment-unreachable",
     ),
     # The age of stock levels counts from the answer, not from the question.
     Mutant(
@@ -72,7 +72,7 @@ ORDERS = (
                 new="self.levels[stock] = CachedLevels(Timestamp(self.now(), self.refresh_count), answer.left)",
             ),
         ),
-        check="soft-state-bounded",
+        check="bounded-staleness",
         schedule="orders/late-levels",
     ),
     # A late copy of an order overwrites a newer one.

@@ -13,8 +13,8 @@ OUTBOX = (
         name="sends-once",
         edits=(
             Edit(
-                "ResourceManager.relay",
-                old="if backoff is None or backoff.is_due(self.options.poll):",
+                "Participant.relay",
+                old="if backoff is None or backoff.is_due(self.options.poll_interval):",
                 new="if backoff is None:",
             ),
         ),
@@ -27,7 +27,7 @@ OUTBOX = (
         name="refunds-wrong-account",
         edits=(
             Edit(
-                "ResourceManager.compensate",
+                "Participant.compensate",
                 old='await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
                 new='await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.steps))',
             ),
@@ -41,7 +41,7 @@ OUTBOX = (
         name="undoes-the-last-step-alone",
         edits=(
             Edit(
-                "ResourceManager.compensate",
+                "Participant.compensate",
                 old='await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
                 new='await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo[:1]))',
             ),
@@ -69,7 +69,7 @@ OUTBOX = (
         name="cursor-by-id",
         edits=(
             Edit(
-                "ResourceManager.relay",
+                "Participant.relay",
                 old="for message in messages.values():",
                 new="""
                 cursor = getattr(self, "cursor", "")
@@ -93,7 +93,7 @@ OUTBOX = (
                 new="return False",
             ),
         ),
-        check="reconciles-exactly",
+        check="reconciliation",
         schedule="outbox/reconciliation",
     ),
     # Reconciliation checks only the first sent message.
@@ -107,7 +107,7 @@ OUTBOX = (
                 new="for message in list(ledger.sent.rows.values())[:1]:",
             ),
         ),
-        check="reconciles-exactly",
+        check="reconciliation",
         schedule="outbox/reconciliation",
     ),
     # A message that is still in the outbox counts as lost by its sender.
@@ -122,7 +122,7 @@ OUTBOX = (
             ),
             Edit("Reconciler.restore_lost_message", old="for table in MESSAGE_TABLES:", new='for table in ("sent",):'),
         ),
-        check="reconciles-exactly",
+        check="reconciliation",
         schedule="outbox/late-acks",
     ),
     # The receipt of a refused step counts as a wrong amount.
@@ -136,7 +136,7 @@ OUTBOX = (
                 new="return self.effects != message.steps[0]",
             ),
         ),
-        check="reconciles-exactly",
+        check="reconciliation",
         schedule="outbox/refusals",
     ),
     # Receipts are read before sent messages, so a new message seems to be lost.
@@ -147,7 +147,7 @@ OUTBOX = (
             Edit("Reconciler.compare", old="await self.read_sent(ledger)", new="await self.read_receipts(ledger)"),
             Edit("Reconciler.compare", old="await self.read_receipts(ledger)", new="await self.read_sent(ledger)"),
         ),
-        check="reconciles-exactly",
+        check="reconciliation",
         schedule="outbox/slow-statements",
     ),
 )

@@ -106,7 +106,7 @@ PAXOS = (
         edits=(
             Edit("Proposer.start", old='self.round: int = self.store.get("round", int, 0)', new="self.round: int = 0"),
         ),
-        check="one-value-a-ballot",
+        check="one-value-per-ballot",
         schedule="paxos/round-forgotten",
     ),
     # Ballots lack the proposer's name, so two proposers can share one.
@@ -120,7 +120,7 @@ PAXOS = (
                 new='self.ballot = (self.round, "")',
             ),
         ),
-        check="one-value-a-ballot",
+        check="one-value-per-ballot",
         schedule="paxos/same-round",
     ),
     # Promises for an earlier ballot count for this one.
@@ -162,7 +162,7 @@ PAXOS = (
                 new="if self.phase == IDLE or promise.ballot != self.ballot:",
             ),
         ),
-        check="one-value-a-ballot",
+        check="one-value-per-ballot",
         schedule="paxos/third-promise-late",
     ),
     # A repeated Accept has the client's value instead of the adopted one.
@@ -176,7 +176,7 @@ PAXOS = (
                 new="await self.tell_acceptors(Accept(ballot=ballot, value=self.waiting[0].value))",
             ),
         ),
-        check="one-value-a-ballot",
+        check="one-value-per-ballot",
         schedule="paxos/accept-repeated",
     ),
     # A duplicated promise counts twice.
@@ -213,12 +213,12 @@ PAXOS = (
         name="half-quorum",
         edits=(
             Edit(
-                "Proposer.phase_2_quorum",
+                "Proposer.accept_quorum",
                 old='return self.options.acceptances_needed(self.placement["acceptor"])',
                 new='return len(self.placement["acceptor"]) // 2',
             ),
             Edit(
-                "Proposer.phase_1_quorum",
+                "Proposer.prepare_quorum",
                 old='return self.options.promises_needed(self.placement["acceptor"])',
                 new='return len(self.placement["acceptor"]) // 2',
             ),
@@ -258,7 +258,7 @@ PAXOS = (
         name="learner-half",
         edits=(
             Edit(
-                "Learner.phase_2_quorum",
+                "Learner.accept_quorum",
                 old='return self.options.acceptances_needed(self.placement["acceptor"])',
                 new='return len(self.placement["acceptor"]) // 2',
             ),
@@ -282,7 +282,7 @@ PAXOS = (
                 """,
             ),
             Edit(
-                "Learner.phase_2_quorum",
+                "Learner.accept_quorum",
                 old='return self.options.acceptances_needed(self.placement["acceptor"])',
                 new='return 1 if self.is_back else int(self.options.acceptances_needed(self.placement["acceptor"]))',
             ),

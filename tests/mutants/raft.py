@@ -63,7 +63,7 @@ RAFT = (
     # A command that is submitted twice is applied twice.
     Mutant(
         pattern="raft",
-        name="no-dedup",
+        name="not-idempotent",
         edits=(
             Edit(
                 "Replica.is_pending",

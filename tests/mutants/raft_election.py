@@ -18,7 +18,7 @@ RAFT_ELECTION = (
                 new='self.current_term, self.voted_for = 0, ""',
             ),
         ),
-        check="one-vote-a-term",
+        check="one-vote-per-term",
         schedule="raft-election/vote-unsynced",
     ),
     # A candidate counts its own vote before that is on disk.
@@ -40,7 +40,7 @@ RAFT_ELECTION = (
                 new="if len(self.votes) >= self.quorum():",
             ),
         ),
-        check="terms-grow",
+        check="monotonic-terms",
         schedule="raft-election/leads-unsynced",
     ),
     # A candidate counts its own vote without recording it, so it can vote for a rival too.
@@ -76,7 +76,7 @@ RAFT_ELECTION = (
                 new="is_free = self.may_vote_for(request.src)",
             ),
         ),
-        check="quorum-backed",
+        check="elected-by-quorum",
         schedule="raft-election/late-request",
     ),
     # A vote is sent with the term that the voter has after the sync.
@@ -104,7 +104,7 @@ RAFT_ELECTION = (
                 new="return majority(len(self.active_followers | {self.node_id}))",
             ),
         ),
-        check="quorum-backed",
+        check="elected-by-quorum",
         schedule="raft-election/leader-in-minority",
     ),
     # A new term does not free the vote.
@@ -116,7 +116,7 @@ RAFT_ELECTION = (
                 "Voter.enter_term", old='self.current_term, self.voted_for = term, ""', new="self.current_term = term"
             ),
         ),
-        check="leader-in-the-end",
+        check="eventual-leader",
         schedule="raft-election/leader-crash",
     ),
     # A leader ignores newer terms.
@@ -130,7 +130,7 @@ RAFT_ELECTION = (
                 new="if term > self.current_term and self.state != LEADER:",
             ),
         ),
-        check="leader-in-the-end",
+        check="eventual-leader",
         schedule="raft-election/old-leader-returns",
     ),
     # A follower confirms the heartbeats of an old leader.
@@ -144,7 +144,7 @@ RAFT_ELECTION = (
                 new="await self.reply(heartbeat, HeartbeatAck(term=heartbeat.term, round=heartbeat.round))",
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="raft-election/deposed-leader-asked",
     ),
     # A leader counts answers from an earlier term.
@@ -158,7 +158,7 @@ RAFT_ELECTION = (
                 new="elif self.state == LEADER:",
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="raft-election/acks-of-a-former-term",
     ),
     # A follower answers a round of an old term under its newer term.
@@ -172,7 +172,7 @@ RAFT_ELECTION = (
                 new="number = heartbeat.round",
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="raft-election/heartbeat-of-a-former-term",
     ),
     # A round that began before a client's question confirms the answer.
@@ -189,7 +189,7 @@ RAFT_ELECTION = (
                 """,
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="raft-election/acks-late",
     ),
     # One voter less than a majority confirms the leader.
@@ -203,7 +203,7 @@ RAFT_ELECTION = (
                 new="return len(backers) >= self.voter.quorum() - 1",
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="raft-election/leader-in-minority",
         overrides=("system.options.check_quorum=false",),
     ),
@@ -218,7 +218,7 @@ RAFT_ELECTION = (
                 new="answer = WhoLeadsOk(leader=self.leader, term=self.current_term)",
             ),
         ),
-        check="one-effective-leader",
+        check="fencing",
         schedule="raft-election/follower-left-behind",
     ),
     # Heartbeats of an old leader postpone the election too.
@@ -270,7 +270,7 @@ RAFT_ELECTION = (
                 """,
             ),
         ),
-        check="elections",
+        check="leader-changes",
         schedule="raft-election/rejoin-stable",
     ),
     # A voter grants a pre-vote although it hears a leader.
@@ -287,7 +287,7 @@ RAFT_ELECTION = (
                 new="granted = request.term > self.current_term and self.is_up_to_date(request.last_log)",
             ),
         ),
-        check="elections",
+        check="leader-changes",
         schedule="raft-election/disruptor",
     ),
     # A voter does not compare logs.

@@ -65,7 +65,7 @@ RING = (
         edits=(
             Edit("RingMember.is_quorum", old="return len(members) >= majority(len(self.members))", new="return True"),
         ),
-        check="minority-silent",
+        check="quorum-required",
         schedule="ring/leader-in-minority",
     ),
     # A restart forgets the term.
@@ -73,7 +73,7 @@ RING = (
         pattern="ring",
         name="term-in-memory",
         edits=(Edit("RingMember.start", old='self.term = self.store.get("term", int, 0)', new="self.term = 0"),),
-        check="terms-grow",
+        check="monotonic-terms",
         schedule="ring/rejoins-deposed-leader",
     ),
 )

@@ -47,19 +47,17 @@ SAGA = (
     Mutant(
         pattern="saga",
         name="compensation-unnoted",
-        edits=(
-            Edit("ResourceManager.on_compensate", old="if fence in (None, Fence.EXECUTED):", new="if fence is None:"),
-        ),
-        check="single-effect",
+        edits=(Edit("Participant.on_compensate", old="if fence in (None, Fence.EXECUTED):", new="if fence is None:"),),
+        check="idempotency",
         schedule="saga/refusals",
     ),
     # A participant confirms a step before it executes it.
     Mutant(
         pattern="saga",
-        name="acknowledges-first",
+        name="ack-before-fsync",
         edits=(
             Edit(
-                "ResourceManager.on_execute",
+                "Participant.on_execute",
                 old="await self.carry_out(request)",
                 new="""
                 await self.reply(request, Done())
@@ -76,7 +74,7 @@ SAGA = (
         name="non-atomic-step",
         edits=(
             Edit(
-                "ResourceManager.carry_out",
+                "Participant.carry_out",
                 old="balance = await accounts.add_to_balance(transaction, account, amount)",
                 new="""
                 async with self.database.transaction("half") as half:

@@ -21,7 +21,7 @@ from tests.mutants.hunt import PlantedBug, planted_bugs
 
 MATRIX_PAGE = Path(__file__).parents[1] / "patterns" / "transactions" / "fault-matrix.md"
 TABLE_HEADING = "| variant or mutant | experiment | fault | failed checks |\n|---|---|---|---|\n"
-TRANSACTION_PATTERNS = ("two-phase-commit", "message-transaction", "tcc", "outbox", "saga")
+TRANSACTION_PATTERNS = ("two-phase-commit", "transactional-message", "tcc", "outbox", "saga")
 NO_FAULT = "no fault at all"
 
 

@@ -21,7 +21,7 @@ SPLIT_BRAIN = (
         check="durability",
         schedule="split-brain/bridge-refuses",
         # Two failovers must overlap.
-        overrides=("system.options.gather='100ms'", "workload.rate=120"),
+        overrides=("system.options.sync_timeout='100ms'", "workload.rate=120"),
     ),
     # Any copy is a quorum, also with the majority rule.
     Mutant(

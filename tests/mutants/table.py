@@ -8,7 +8,6 @@ from tests.mutants.eventual import EVENTUAL
 from tests.mutants.failure_detector import FAILURE_DETECTOR
 from tests.mutants.leader_workers import LEADER_WORKERS
 from tests.mutants.lease import LEASE
-from tests.mutants.message_transaction import MESSAGE_TRANSACTION
 from tests.mutants.multi_paxos import MULTI_PAXOS
 from tests.mutants.mutant import Mutant
 from tests.mutants.orders import ORDERS
@@ -23,6 +22,7 @@ from tests.mutants.saga import SAGA
 from tests.mutants.single import SINGLE
 from tests.mutants.split_brain import SPLIT_BRAIN
 from tests.mutants.tcc import TCC
+from tests.mutants.transactional_message import TRANSACTIONAL_MESSAGE
 from tests.mutants.two_phase_commit import TWO_PHASE_COMMIT
 from tests.mutants.txn_store import TXN_STORE
 
@@ -46,7 +46,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *TCC,
     *SAGA,
     *OUTBOX,
-    *MESSAGE_TRANSACTION,
+    *TRANSACTIONAL_MESSAGE,
     *TWO_PHASE_COMMIT,
 )
 

@@ -13,20 +13,20 @@ TCC = (
         name="tries-again",
         edits=(
             Edit(
-                "Participant.on_try",
+                "FencedSteps.on_try",
                 old="if fence in (None, Fence.CANCELLED):",
                 new="if fence in (None, Fence.TRIED, Fence.CANCELLED):",
             ),
         ),
-        check="nothing-reserved",
+        check="no-dangling-reservations",
         schedule="tcc/late-and-double",
     ),
     # A Cancel without a Try leaves no fence, so a late Try succeeds.
     Mutant(
         pattern="tcc",
         name="empty-rollback-unnoted",
-        edits=(Edit("Participant.on_cancel", old="if fence != Fence.CANCELLED:", new="if fence == Fence.TRIED:"),),
-        check="nothing-in-doubt",
+        edits=(Edit("FencedSteps.on_cancel", old="if fence != Fence.CANCELLED:", new="if fence == Fence.TRIED:"),),
+        check="no-in-doubt-transactions",
         schedule="tcc/late-and-double",
     ),
     # A repeated Cancel releases again.
@@ -35,12 +35,12 @@ TCC = (
         name="cancels-again",
         edits=(
             Edit(
-                "Participant.on_cancel",
+                "FencedSteps.on_cancel",
                 old="if fence == Fence.TRIED:",
                 new="if fence in (Fence.TRIED, Fence.CANCELLED):",
             ),
         ),
-        check="nothing-reserved",
+        check="no-dangling-reservations",
         schedule="tcc/late-and-double",
     ),
     # A Try checks the balance, but reserves nothing.
@@ -52,7 +52,7 @@ TCC = (
                 "Reservations.try_", old="total_reserved = reserved - min(change, 0)", new="total_reserved = reserved"
             ),
         ),
-        check="nothing-reserved",
+        check="no-dangling-reservations",
         schedule="tcc/short-of-money",
     ),
     # Any reservation blocks the whole account.
@@ -64,7 +64,7 @@ TCC = (
                 "Reservations.try_", old="if balance < total_reserved:", new="if reserved or balance < total_reserved:"
             ),
         ),
-        check="refusals-justified",
+        check="no-spurious-aborts",
         schedule="tcc/no-fault",
     ),
     # A restart confirms the transactions that had no decision.
@@ -73,7 +73,7 @@ TCC = (
         name="confirms-the-undecided",
         edits=(
             Edit(
-                "TransactionManager.start",
+                "Coordinator.start",
                 old="self.write_log(gid, Phase.CANCELLING, log.participants)",
                 new="self.write_log(gid, Phase.CONFIRMING, log.participants)",
             ),
@@ -86,8 +86,8 @@ TCC = (
     Mutant(
         pattern="tcc",
         name="tells-once",
-        edits=(Edit("TransactionManager.finish", old="while missing:", new="for _ in range(1):"),),
-        check="nothing-in-doubt",
+        edits=(Edit("Coordinator.finish", old="while missing:", new="for _ in range(1):"),),
+        check="no-in-doubt-transactions",
         schedule="tcc/late-and-double",
     ),
     # An audit leaves out the money that is reserved.
@@ -96,7 +96,7 @@ TCC = (
         name="audits-available-balance",
         edits=(
             Edit(
-                "ResourceManager.on_audit",
+                "Participant.on_audit",
                 old="await self.reply(audit, AuditOk(balances=await accounts.read_balances(self.database)))",
                 new="""
                 balances = await accounts.read_balances(self.database)

@@ -30,7 +30,7 @@ FIRST_OPERATION_S = 0.01
 
 @dataclass(frozen=True)
 class Row:
-    """The cells of a row, such as `tcc.tells-once | tcc/explore | drop confirm n1->n2#1 | nothing-in-doubt`."""
+    """The cells of a row, such as `tcc.tells-once | tcc/explore | drop confirm n1->n2#1 | no-in-doubt-transactions`."""
 
     bug: str
     experiment: str

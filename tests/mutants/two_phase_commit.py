@@ -22,7 +22,7 @@ TWO_PHASE_COMMIT = (
                 """,
             ),
         ),
-        check="ack-truth",
+        check="response-matches-outcome",
         schedule="two-phase-commit/before-the-decision",
     ),
     # A participant that asks before the decision is told to abort.
@@ -36,7 +36,7 @@ TWO_PHASE_COMMIT = (
                 new="outcome = Outcome.COMMIT if transaction.state == State.COMMITTED else Outcome.ABORT",
             ),
         ),
-        check="ack-truth",
+        check="response-matches-outcome",
         schedule="two-phase-commit/slow-decision",
     ),
     # The commit record is deleted after the first confirmation.
@@ -78,7 +78,7 @@ TWO_PHASE_COMMIT = (
                 new="self.starts: int = 1",
             ),
         ),
-        check="ack-truth",
+        check="response-matches-outcome",
         schedule="two-phase-commit/manager-back",
     ),
     # A participant votes yes before it is prepared.
@@ -160,7 +160,7 @@ TWO_PHASE_COMMIT = (
                 """,
             ),
         ),
-        check="ack-truth",
+        check="response-matches-outcome",
         schedule="two-phase-commit/slow-decision",
     ),
     # A participant that is told to wait aborts.
@@ -168,7 +168,7 @@ TWO_PHASE_COMMIT = (
         pattern="two-phase-commit",
         name="wait-is-no",
         edits=(Edit("ResourceManager.inquire", old="if decision.outcome == Outcome.WAIT:", new="if False:"),),
-        check="ack-truth",
+        check="response-matches-outcome",
         schedule="two-phase-commit/slow-decision",
     ),
     # A participant confirms a commit before it is on disk.

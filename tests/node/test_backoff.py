@@ -1,4 +1,4 @@
-"""The waits between the tries of a message double from `retry`, vary at random, and stop growing."""
+"""The waits between the tries of a message double from `retry_interval`, vary at random, and stop growing."""
 
 from types import SimpleNamespace
 
@@ -10,7 +10,7 @@ from tests.patterns.fake_calls import FakeCalls
 
 @pytest.fixture
 def role():
-    return Role(FakeCalls("n1", ["n1"], SimpleNamespace(retry=0.1), []))
+    return Role(FakeCalls("n1", ["n1"], SimpleNamespace(retry_interval=0.1), []))
 
 
 def test_waits_double_up_to_a_limit_and_differ_between_messages(role):

@@ -29,7 +29,7 @@ def test_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -
 def test_messages_of_other_patterns_are_excluded() -> None:
     for name in PATTERNS:
         load_pattern(name)
-    assert "half" in messages_of("message-transaction")
+    assert "half" in messages_of("transactional-message")
     assert "half" not in messages_of("saga")
     assert {"write", "write_ok", "error"} <= set(messages_of("multi-paxos"))
 

@@ -154,7 +154,7 @@ EXPECTATIONS = {
         latencies_ms={"task": with_leader(TASK_AT_LEADER) | with_leader(TASK_AT_LEADER + SYNC)},
         node_loss=NodeLoss.FAILOVER,
         rare_events=("promoted",),
-        cost="tasks-repeated",
+        cost="duplicate-executions",
     ),
     "split-brain": Expectations(
         latencies_ms={"balance": CONFIRMED, "deposit": REPLICATED, "withdraw": REPLICATED},
@@ -185,7 +185,7 @@ EXPECTATIONS = {
         rare_events=("committed", "empty_rollback"),
         cost="partially committed",
     ),
-    "message-transaction": Expectations(
+    "transactional-message": Expectations(
         # Like outbox, it answers when the payer's node has committed.
         # Before that, a half message for another node goes to the broker.
         latencies_ms={"transfer": LOCAL_WRITE | with_leader(CLIENT + (TRIP + SYNC) + SYNC), "audit": {CLIENT}},

@@ -86,7 +86,7 @@ def test_latency_with_other_options(pattern, option, expected, simulate):
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "bully", "ring"])
 def test_client_does_not_wait_for_a_periodic_round_that_is_under_way(pattern, simulate):
-    always_under_way = f"system.options.heartbeat='{TRIP - 1}ms'"
+    always_under_way = f"system.options.heartbeat_interval='{TRIP - 1}ms'"
     timers = [override for override in timers_times(pattern, 3) if "heartbeat" not in override]
     run = simulate(NO_FAULTS, overrides=[f"system.pattern='{pattern}'", "duration='6s'", *timers, always_under_way])
     assert_latencies(run, EXPECTATIONS[pattern].latencies_ms)

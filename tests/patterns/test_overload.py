@@ -24,7 +24,7 @@ RECOVERY_S = 3 * 4
 ONLY_THE_PROCESSOR_LIMITS = {
     "bank": ["system.options.accounts=200", "system.options.balance=10000", "workload.options.audits=0"],
     "shop": ["system.options.units=1000000"],
-    "tasks": ["system.options.work=0s"],
+    "tasks": ["system.options.task_time=0s"],
 }
 """By workload: the overrides that keep locks, money, stock and workers from being the bottleneck."""
 
@@ -39,7 +39,7 @@ def capacity_of(simulate, pattern: str, overrides: list[str]) -> float:
         runs = [
             simulate(EXPERIMENT.format(seconds=3, pattern=pattern, rate=rate), 1, overrides) for rate in (low, high)
         ]
-        at_low, at_high = (run.finished.metrics.find("busy-share").value for run in runs)
+        at_low, at_high = (run.finished.metrics.find("utilization").value for run in runs)
         capacity = low + (high - low) * (1 - at_low) / (at_high - at_low)
     return capacity
 

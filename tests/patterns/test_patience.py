@@ -37,7 +37,7 @@ def test_raft_sends_a_waiting_read_to_the_next_leader_but_no_write(simulate):
     run = simulate("""
         duration = "2s"
         seed = 1
-        system = { pattern = "raft", options = { retry = "5s" } }
+        system = { pattern = "raft", options = { retry_interval = "5s" } }
         faults = [{ kind = "operator", command = "stand", target = "n1" }, { kind = "crash", target = "n1", at = "1s" }]
         workload.script = [
             { at = "1010ms", node = "n2", f = "read", value = 0 },
@@ -51,7 +51,7 @@ def test_raft_sends_a_waiting_read_to_the_next_leader_but_no_write(simulate):
 @pytest.mark.ci_rows(1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("node", ["n1", "n2"], ids=["coordinator", "participant"])
-@pytest.mark.parametrize("pattern", ["two-phase-commit", "tcc", "saga", "message-transaction", "outbox"])
+@pytest.mark.parametrize("pattern", ["two-phase-commit", "tcc", "saga", "transactional-message", "outbox"])
 def test_a_transaction_pattern_passes_after_ten_times_the_outage_of_the_guide(simulate, pattern, node):
     crash = with_faults({"kind": "crash", "target": node, "at": "500ms", "restart_after": "5s"})
     overrides = [f"system.pattern={pattern}", crash, "duration=5600ms", "workload.rate=20"]

@@ -38,13 +38,13 @@ def test_role_is_placed_with_the_role_it_depends_on():
 @pytest.mark.parametrize(
     "system",
     [
-        'pattern = "message-transaction", nodes = 1',
-        'pattern = "message-transaction", nodes = 2',
-        'pattern = "message-transaction", roles.resource-manager = 1',
+        'pattern = "transactional-message", nodes = 1',
+        'pattern = "transactional-message", nodes = 2',
+        'pattern = "transactional-message", roles.participant = 1',
         'pattern = "outbox", nodes = 1',
         'pattern = "outbox", nodes = 2, roles.broker = ["n1"]',
     ],
 )
 def test_one_shard_is_rejected_where_it_would_send_no_message(system):
-    with pytest.raises(BadInput, match="resource-manager"):
+    with pytest.raises(BadInput, match="participant"):
         plan_of(f"system = {{ {system} }}")

@@ -158,7 +158,7 @@ async def start_leader(**options):
 
 @pytest.mark.trio
 async def test_old_leader_adds_no_task_to_its_table():
-    term, calls, depose = await start_leader(assign_cost=0.01)
+    term, calls, depose = await start_leader(assign_time=0.01)
     during_next(calls, "sleep", depose)
     await term.hand_out(7)
     await run_spawned(calls)

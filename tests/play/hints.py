@@ -59,7 +59,7 @@ HINTS = {
         "pass",
         {"with an outbox": "pass"},
     ),
-    "message-transaction": Hint(
+    "transactional-message": Hint(
         [PlayerCommand("drop-next", [], "message end"), transfer("n2"), 1000],
         "pass",
         {"without the check-back": "fail"},

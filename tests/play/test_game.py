@@ -100,7 +100,9 @@ def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(
         assert until(now_ns, rows) == until(now_ns, played)
     violated = {name for name, check in run.verdict.checks.items() if check.result == "fail"}
     if "atomic-commit" in violated and any(row.event == "heuristic_decision" for row in recording.events):
-        assert violated <= {"atomic-commit", "conservation", "ack-truth"}, "an operator's guess explains no more"
+        assert violated <= {"atomic-commit", "conservation", "response-matches-outcome"}, (
+            "an operator's guess explains no more"
+        )
     elif not fails_by_design(pattern):
         assert run.verdict.verdict != "fail", run.verdict.why
 
@@ -397,15 +399,15 @@ def test_a_remedy_with_fewer_roles_keeps_each_account_on_its_node():
 
 
 def test_a_remedy_drops_the_options_of_the_mode_that_it_leaves():
-    game = Game("primary-backup/automatic-crash", ["system.options.suspect=200ms"], on_processes=False)
+    game = Game("primary-backup/automatic-crash", ["system.options.failure_timeout=200ms"], on_processes=False)
     cured = with_remedy(game, remedies_of(game)["with manual failover"])
     assert plan_of_costs(cured).experiment.system.options == {"failover": "manual"}
 
 
 def test_a_broken_variant_is_cured_by_the_correct_protocol():
-    with simulating("split-brain", "system.options.rule=majority") as engine:
+    with simulating("split-brain", "system.options.quorum=majority") as engine:
         assert remedies_of(engine.game) == {}
-    game = Game("leader-workers/no-epoch", [], on_processes=False)
+    game = Game("leader-workers/no-fencing", [], on_processes=False)
     [remedy] = remedies_of(game).values()
     assert plan_of_costs(game.file).experiment.system.broken
     assert not plan_of_costs(with_remedy(game, remedy)).experiment.system.broken

@@ -48,7 +48,7 @@ def test_a_malformed_event_names_its_node_and_field():
 @pytest.mark.parametrize(("token", "is_measured"), [("1", True), ("one", False)])
 def test_a_metric_has_no_value_if_its_events_are_malformed(token, is_measured):
     recording = RecordingBuilder(f"n1 written position=1 token=2; n1 written position=2 token={token}").recording()
-    assert ("damaging-writes" in measure_all(recording)) is is_measured
+    assert ("unfenced-writes" in measure_all(recording)) is is_measured
 
 
 def test_patterns_emit_every_field_that_is_read():

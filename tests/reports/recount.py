@@ -85,7 +85,7 @@ class Recount:
 
     def overdrawn(self):
         deposits = [call.sent["amount"] for call in self.calls if call.f == "deposit" and call.outcome != "fail"]
-        return sum(call.sent["amount"] for call in self.ok("withdraw")) - sum(deposits) - self.options["opening"]
+        return sum(call.sent["amount"] for call in self.ok("withdraw")) - sum(deposits) - self.options["balance"]
 
     def sales_by(self, column):
         return list(Counter(sale[column] for read in self.final("sales") for sale in read.result).values())

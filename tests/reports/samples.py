@@ -51,7 +51,7 @@ def _failed_verdict():
         "why": "election-safety failed",
         "reasons": ["availability was below its limit"],
         "checks": {
-            "terms-grow": {"result": "pass", "why": "2 terms"},
+            "monotonic-terms": {"result": "pass", "why": "2 terms"},
             "progress": {"result": "unknown", "why": "nobody asked"},
             "election-safety": {
                 "result": "fail",

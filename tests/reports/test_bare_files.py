@@ -136,7 +136,7 @@ def test_diagram_without_a_fault_shows_a_transaction_that_succeeded():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("system", ["nodes = 3", 'broken = "no-dedup"'])
+@pytest.mark.parametrize("system", ["nodes = 3", 'broken = "not-idempotent"'])
 def test_screen_says_that_the_broker_ignored_a_second_commit(system):
     duplicate = 'kind = "duplicate", message = "end", at = "1s", duration = "1s"'
-    assert re.search(r"n1 ignores (a|the) second commit", screen("message-transaction", duplicate, system=system))
+    assert re.search(r"n1 ignores (a|the) second commit", screen("transactional-message", duplicate, system=system))

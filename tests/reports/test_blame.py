@@ -45,7 +45,7 @@ def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, n
 
 
 def test_only_the_needed_fault_is_followed_by_so(proven):
-    summary = summary_of(proven("outbox/no-dedup", with_faults(HARMLESS, *faults_of("outbox/no-dedup"))))
+    summary = summary_of(proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent"))))
     assert summary.sentence == "n2 crashed before sending delivered, so 1 transfer was applied twice."
     assert summary.fault.note == "not needed: the failure also happens without it"
 
@@ -70,20 +70,20 @@ def test_faults_of_which_either_is_enough_are_followed_by_then(proven):
 
 
 def test_a_fault_does_not_become_the_cause_because_the_needed_one_follows_it(proven):
-    [crash] = faults_of("outbox/no-dedup")
-    run = proven("outbox/no-dedup", with_faults(HARMLESS, crash | {"after": "harmless"}))
+    [crash] = faults_of("outbox/not-idempotent")
+    run = proven("outbox/not-idempotent", with_faults(HARMLESS, crash | {"after": "harmless"}))
     assert names(blame_of(run).causes) == ["crash"]
 
 
 def test_a_fault_after_the_damage_is_not_named(simulated):
     late = '\n[[faults]]\nkind = "pause"\ntarget = "n3"\nat = "900ms"\nduration = "2ms"\n'
-    run = simulated(text_of("outbox/no-dedup") + late)
+    run = simulated(text_of("outbox/not-idempotent") + late)
     assert "paused" not in summary_of(run).fault.text
 
 
 def test_without_control_runs_a_failure_has_no_cause_and_offers_to_shrink(proven):
     pauses = [HARMLESS | {"name": f"pause-{number}", "at": f"{3 * number}ms"} for number in range(6)]
-    run = proven("outbox/no-dedup", with_faults(*pauses, *faults_of("outbox/no-dedup")), "expect={}")
+    run = proven("outbox/not-idempotent", with_faults(*pauses, *faults_of("outbox/not-idempotent")), "expect={}")
     assert not run.controls
     assert " so " not in summary_of(run).sentence
     assert summary_of(run).shrink_command.startswith("chaosctl shrink --seed ")
@@ -109,8 +109,8 @@ def test_a_missed_threshold_is_compared_in_the_same_interval_without_the_fault(p
 
 
 def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
-    CliRunner().invoke(app, ["run", "--simulate", "-q", "outbox/no-dedup"])
-    folder = (tmp_path / "results/outbox-no-dedup/latest").resolve()
+    CliRunner().invoke(app, ["run", "--simulate", "-q", "outbox/not-idempotent"])
+    folder = (tmp_path / "results/outbox-not-idempotent/latest").resolve()
     assert names(blame_of(read_run(folder)).causes) == ["crash"]
 
     (folder / "controls.json").write_text(json.dumps([]))
@@ -120,6 +120,6 @@ def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
 
 def test_ctrl_c_during_a_control_run_keeps_the_failure_without_a_cause(monkeypatch):
     monkeypatch.setattr("chaosctl.runner.causes.simulate_once", Mock(side_effect=KeyboardInterrupt))
-    result = CliRunner().invoke(app, ["run", "--simulate", "outbox/no-dedup"])
+    result = CliRunner().invoke(app, ["run", "--simulate", "outbox/not-idempotent"])
     assert result.exit_code == ExitCode.INTERRUPTED
     assert "cause not proven" in " ".join(result.stdout.split())

@@ -13,13 +13,19 @@ from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, text_of
 from tests.reports.recount import Recount
 
-IN_CI = ["outbox/no-dedup", "outbox/mark-first", "tcc/no-suspension", "two-phase-commit/no-retry", "paxos/learner-any"]
+IN_CI = [
+    "outbox/not-idempotent",
+    "outbox/mark-first",
+    "tcc/accepts-late-try",
+    "two-phase-commit/no-retry",
+    "paxos/learner-any",
+]
 
 WITHOUT_DAMAGE = ["paxos/learner-any", "leader-workers/manual-auto", "raft-election/vote-counter"]
 
 DUPLICATES = """
 duration = "1s"
-system = { pattern = "outbox", nodes = 2, broken = "no-dedup", options = { accounts = 4 } }
+system = { pattern = "outbox", nodes = 2, broken = "not-idempotent", options = { accounts = 4 } }
 faults = [{ kind = "duplicate", message = "deliver", probability = "100%", at = "100ms", duration = "400ms" }]
 workload.script = [
   { at = "200ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 50 } },
@@ -94,13 +100,13 @@ def test_expected_damage_has_no_tick_but_its_absence_has_one(simulate):
 @pytest.mark.thorough
 @pytest.mark.parametrize("experiment", ["outbox/mark-first", "outbox/send-before-commit"])
 def test_a_wrong_order_of_steps_does_no_damage_without_a_fault(simulate, experiment):
-    run = simulate(experiment, overrides=["faults=[]", "system.options.reconcile=100ms"])
+    run = simulate(experiment, overrides=["faults=[]", "system.options.reconcile_interval=100ms"])
     assert run.verdict == "pass", run.why
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("experiment", "is_partial"), [("outbox/no-dedup", False), ("outbox/send-before-commit", True)]
+    ("experiment", "is_partial"), [("outbox/not-idempotent", False), ("outbox/send-before-commit", True)]
 )
 def test_only_a_transfer_that_lacks_a_commit_stays_partially_committed(simulate, experiment, is_partial):
     lag = simulate(experiment).finished.metrics.find("convergence-time")
@@ -111,7 +117,7 @@ def test_only_a_transfer_that_lacks_a_commit_stays_partially_committed(simulate,
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("experiment", "denial"),
-    [("two-phase-commit/heur-commit", "hit no transaction"), ("eventual/volatile-hints", "may be lost")],
+    [("two-phase-commit/heuristic-commit", "hit no transaction"), ("eventual/volatile-hints", "may be lost")],
 )
 def test_damage_is_told_in_one_block_that_no_row_contradicts(simulate, experiment, denial):
     rows = summary_of(stored(simulate(experiment))).rows

@@ -50,7 +50,7 @@ def test_a_late_failover_is_not_denied(simulated):
     assert reason.startswith("n1 could not be replaced from 0.500 s to 1.000 s.")
 
 
-@pytest.mark.parametrize("system", ['"primary-backup"', '"leader-workers", options.switch = "manual"'])
+@pytest.mark.parametrize("system", ['"primary-backup"', '"leader-workers", options.failover = "manual"'])
 def test_the_fault_that_a_standby_waits_for_promotes_it(simulated, system):
     crash = 'kind = "crash", target = "leader", at = "0.5s"'
     [reason] = summary_of(simulated(experiment(f"pattern = {system}", crash))).reasons

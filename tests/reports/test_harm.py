@@ -113,7 +113,7 @@ def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(j
         for node, value in zip(NODES, ([1], []) if workload == "g-set" else (1, 0), strict=True):
             builder.call(FINAL_MS, 5, node=node, f="read", value=value, final=True)
 
-    run = judged(builder, {"key-value": "linearizable", "g-set": "set-full", "g-counter": "counter-sums"}[workload])
+    run = judged(builder, {"key-value": "linearizable", "g-set": "set-full", "g-counter": "counter-bounds"}[workload])
     consistency = summary_of(run).consistency
     effect = "lost" if is_lost else "on the leader, but missing on n2"
     assert consistency.result == "fail"

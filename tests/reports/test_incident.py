@@ -26,7 +26,7 @@ def report_of(run, *, show_all=False):
 
 @pytest.mark.thorough
 def test_a_duplicate_delivery_is_told_once(proven):
-    run = proven("outbox/no-dedup")
+    run = proven("outbox/not-idempotent")
     text = report_of(run)
     order = ["n2 crashed before sending delivered, so 1 transfer", "✗ consistency", "How it failed", "Checks:", "Next"]
     assert sorted(order, key=text.index) == order
@@ -86,8 +86,8 @@ def test_the_steps_of_run_include_the_violation_of_a_correct_pattern(simulated):
 
 @pytest.mark.parametrize("render", [report_of, first_screen_of])
 def test_a_long_report_ends_with_its_verdict_and_damage(simulated, render):
-    last_line = render(simulated("outbox/no-dedup")).splitlines()[-1]
-    assert re.fullmatch(r"✗ FAIL  outbox-no-dedup .* 1 of 1 transfers applied twice", last_line)
+    last_line = render(simulated("outbox/not-idempotent")).splitlines()[-1]
+    assert re.fullmatch(r"✗ FAIL  outbox-not-idempotent .* 1 of 1 transfers applied twice", last_line)
 
 
 @pytest.mark.thorough

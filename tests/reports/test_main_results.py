@@ -34,7 +34,11 @@ def screen(text, exit_code=0):
         ('"raft", nodes = 5, roles.voter = ["n1", "n2", "n3"]', '"n1", "n2"', "the majority"),
         ('"raft", nodes = 4', '"n1", "n2"', None),
         ('"split-brain", nodes = 4, options.tie_breaker = "n1"', '"n1", "n2"', "the majority"),
-        ('"multi-paxos", nodes = 4, options = { phase_1 = 3, phase_2 = 2 }', '"leader", "follower"', "the majority"),
+        (
+            '"multi-paxos", nodes = 4, options = { prepare_quorum = 3, accept_quorum = 2 }',
+            '"leader", "follower"',
+            "the majority",
+        ),
         ('"quorum-register", nodes = 3, options = { r = 1, w = 3 }', '"n1"', None),
         ('"primary-backup", nodes = 2, options.mode = "asynchronous"', '"n2"', "the side that stayed available"),
         ('"two-phase-commit", nodes = 3', '"n1"', None),
@@ -74,7 +78,7 @@ def test_a_damage_without_a_number_is_bad_input():
 @pytest.mark.parametrize(
     "system",
     [
-        'system = { pattern = "leader-workers", options.work = "100ms" }\nworkload.rate = 60',
+        'system = { pattern = "leader-workers", options.task_time = "100ms" }\nworkload.rate = 60',
         'system.pattern = "outbox"\ndisk.sync = "60ms"\nworkload.rate = 100',
     ],
     ids=["tasks", "messages"],

@@ -46,7 +46,7 @@ def test_verdict_comes_first(store):
 
 def test_worst_checks_come_first(store):
     text = unwrapped(terminal_report(store(*failed_run()), show_all=True))
-    order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: terms-grow"]
+    order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: monotonic-terms"]
     positions = [text.index(line) for line in order]
     assert positions == sorted(positions)
 
@@ -245,6 +245,13 @@ def test_evidence_does_not_repeat_the_time(store):
 
 def test_a_threshold_line_marks_a_lower_bound(store):
     builder, verdict = failed_run()
-    bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "result": "fail"}
+    bound = {
+        "metric": "recovery-after-fault",
+        "max": 1,
+        "value": 2,
+        "is_lower_bound": True,
+        "samples": 1,
+        "result": "fail",
+    }
     verdict["thresholds"].append(bound)
-    assert "recovery-time >= 2" in unwrapped(terminal_report(store(builder, verdict), show_all=True))
+    assert "recovery-after-fault >= 2" in unwrapped(terminal_report(store(builder, verdict), show_all=True))

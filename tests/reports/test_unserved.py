@@ -120,13 +120,13 @@ def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(s
 @pytest.mark.parametrize(
     ("timer", "words"),
     [
-        (TimerSetting("retry", 0.2), "after twice `retry`, 100 ms"),
-        (TimerSetting("retry", 1), "after 1 s, derived from `retry`, 100 ms"),
+        (TimerSetting("retry_interval", 0.2), "after twice `retry_interval`, 100 ms"),
+        (TimerSetting("retry_interval", 1), "after 1 s, derived from `retry_interval`, 100 ms"),
         (TimerSetting("", 0.2), 'inside a node: "silent"'),
     ],
 )
 def test_a_wait_that_differs_from_its_option_is_told(store, timer, words):
-    run = store(failing(RunBuilder(options={"retry": 0.1}), "silent", timer=timer))
+    run = store(failing(RunBuilder(options={"retry_interval": 0.1}), "silent", timer=timer))
     assert main_reason(run).startswith(f"timed out {words}")
 
 
@@ -171,7 +171,9 @@ def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
 
 def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
     builder = failing(
-        RunBuilder(options={"retry": 0.1}, default_times=("retry",)), "no", timer=TimerSetting("retry", 0.1)
+        RunBuilder(options={"retry_interval": 0.1}, default_times=("retry_interval",)),
+        "no",
+        timer=TimerSetting("retry_interval", 0.1),
     )
     for at_ms in range(300):
         builder.call(at_ms, 1)
@@ -180,7 +182,7 @@ def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
     assert failed_requests_tables(run)
 
 
-@pytest.mark.parametrize("timer", [5, None, "retry", {"option": [], "seconds": "long"}])
+@pytest.mark.parametrize("timer", [5, None, "retry_interval", {"option": [], "seconds": "long"}])
 def test_a_node_may_put_anything_into_the_key_timer(timer):
     reply = {"type": "error", "code": 11, "timer": timer, "no_connection": True}
     outcome = outcome_of(None, Invocation("write"), reply)

@@ -18,7 +18,7 @@ METRICS = {
     "two-phase-commit": "in-doubt-time",
     "tcc": "in-doubt-time",
     "saga": "convergence-time",
-    "message-transaction": "convergence-time",
+    "transactional-message": "convergence-time",
     "outbox": "convergence-time",
 }
 OUTAGE_S = 1
@@ -73,7 +73,7 @@ def test_a_fault_shows_the_cost_or_gets_advice_that_does(simulate, pattern, faul
 @pytest.mark.parametrize("fault", ["crash-n1", "pause-n1", "isolate-n1", "crash-all"])
 @pytest.mark.parametrize("pattern", METRICS)
 def test_a_fault_after_the_only_transfer_is_aimed_at_it(simulate, pattern, fault):
-    node = "n2" if pattern == "message-transaction" else "n1"
+    node = "n2" if pattern == "transactional-message" else "n1"
     script = with_script(transfer(10) | {"node": node})
 
     assert check_statement_and_advice(simulate, pattern, FAULTS[fault], 1, "workload={}", script)

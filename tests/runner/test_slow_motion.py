@@ -102,7 +102,9 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     [
         pytest.param(stall_needing(1, HARMLESS_S), 0, [], 1, id="idle"),
         pytest.param(stall_needing(15, HARMLESS_S), 0, [], 15, id="longest-stall"),
-        pytest.param(0.19, 0, ["system.options.heartbeat=50ms"], 6, id="longer-heartbeat"),  # 1.5 * 190 / 50 = 5.7
+        pytest.param(
+            0.19, 0, ["system.options.heartbeat_interval=50ms"], 6, id="longer-heartbeat"
+        ),  # 1.5 * 190 / 50 = 5.7
         pytest.param(stall_needing(14, MAX_SCRIPT_STALL_S), 0, [SCRIPT], 14, id="scripted-workload"),
         pytest.param(0, stall_needing(3, LATENCY_S), [], 3, id="mean-stall"),
         pytest.param(0, stall_needing(3, LATENCY_S), [TRIPLE_LATENCY], 1, id="slower-links"),
@@ -227,12 +229,12 @@ def test_a_pass_is_repeated_for_its_metrics_only_if_they_are_disturbed(is_short,
 @pytest.mark.parametrize(
     ("pattern", "options", "seconds", "option"),
     [
-        ("raft-election", "heartbeat='90ms'", 0.01, "election_timeout_min"),
+        ("raft-election", "heartbeat_interval='90ms'", 0.01, "election_timeout_min"),
         ("multi-paxos", "lease='30ms'", 0.08, "election_timeout_min"),
-        ("quorum-register", "retry='50ms'", 0.1, "retry"),
-        ("ring", "heartbeat='30ms'", 0.03, "hop_timeout"),  # Too short to wait for a heartbeat.
-        ("bully", "heartbeat='20ms'", 0.06, "answer_timeout"),  # It waits for no heartbeat.
-        ("failure-detector", "detector='fixed'", 0.23, "suspect"),  # `shift` has no effect.
+        ("quorum-register", "retry_interval='50ms'", 0.1, "retry_interval"),
+        ("ring", "heartbeat_interval='30ms'", 0.03, "hop_timeout"),  # Too short to wait for a heartbeat.
+        ("bully", "heartbeat_interval='20ms'", 0.06, "response_timeout"),  # It waits for no heartbeat.
+        ("failure-detector", "detector='fixed'", 0.23, "failure_timeout"),  # `shift` has no effect.
         ("failure-detector", "detector='nfd-s'", 0.08, "shift"),
     ],
 )

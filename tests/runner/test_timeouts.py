@@ -92,12 +92,12 @@ def test_a_fault_that_comes_before_the_first_election_is_named():
 def test_heartbeats_stay_shorter_than_a_configured_timeout():
     lengths = plan_of(
         on_slow_network("primary-backup"),
-        overrides=["system.options.failover=automatic", "system.options.suspect=300ms"],
+        overrides=["system.options.failover=automatic", "system.options.failure_timeout=300ms"],
     ).subject.timeouts.seconds_by_option
-    assert 3 * lengths["heartbeat"] < lengths["suspect"]
+    assert 3 * lengths["heartbeat_interval"] < lengths["failure_timeout"]
 
 
-@pytest.mark.parametrize("option", ["reconcile", "lock_timeout"])
+@pytest.mark.parametrize("option", ["reconcile_interval", "lock_timeout"])
 def test_grace_ignores_an_effectively_infinite_timeout(option):
     text = on_slow_network("outbox")
     assert plan_of(text, overrides=[f"system.options.{option}=1h"]).grace_s == plan_of(text).grace_s

@@ -56,7 +56,7 @@ LEAKY = Pattern(
     summary="Not a function of its seed",
     roles={"answerer": Deterministic},
     workloads=("leadership",),
-    checks=("answers",),
+    checks=("well-formed-responses",),
     broken={
         "set": OrdersASet,
         "draws": DrawsFromASet,

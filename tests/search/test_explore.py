@@ -149,7 +149,7 @@ def test_the_run_without_faults_alone_is_no_pass(workers):
 @pytest.mark.parametrize(
     ("name", "fault"),
     [
-        ("outbox/explore-damaged", PlacedFault(FaultSite("n1", "resource-manager.repair:pre", "", nth=9), "crash")),
+        ("outbox/explore-damaged", PlacedFault(FaultSite("n1", "participant.repair:pre", "", nth=9), "crash")),
         (SCRIPTED, PlacedFault(FaultSite("n1", "prepare", dest="n2", nth=9), "drop")),
     ],
 )
@@ -202,7 +202,7 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
 
 @pytest.mark.thorough
 def test_it_finds_a_bug_of_a_manual_failover_and_ends_with_the_report_of_a_small_run():
-    Path("pair.toml").write_text('system = { pattern = "primary-backup", broken = "answers-first" }')
+    Path("pair.toml").write_text('system = { pattern = "primary-backup", broken = "ack-before-replication" }')
     result = chaosctl("explore pair.toml --seeds 1 --limit 1")
 
     assert result.exit_code == 1

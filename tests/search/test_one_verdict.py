@@ -20,7 +20,7 @@ from chaosctl.search.seed_job import SeedJob, record_seed, run_seed
 
 pytestmark = pytest.mark.usefixtures("without_workers")
 
-SLOW_GOSSIP = '{ pattern = "eventual", options = { handoff = false, read_repair = false, gossip = "500ms" } }'
+SLOW_GOSSIP = '{ pattern = "eventual", options = { handoff = false, read_repair = false, gossip_interval = "500ms" } }'
 """Its replicas need some rounds of gossip to agree after a fault."""
 
 NEVER_ENDS = '{ pattern = "two-phase-commit", broken = "no-retry" }'

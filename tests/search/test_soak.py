@@ -79,7 +79,7 @@ def assert_survives_a_swarm(pattern, overrides, expected, tmp_path):
             ("raft-election", "votes-again"),
             ("raft-election", "vote-counter"),
             ("two-phase-commit", "presume-commit"),
-            ("two-phase-commit", "heur-commit"),
+            ("two-phase-commit", "heuristic-commit"),
             ("two-phase-commit", "no-retry"),
         ]
     ),
@@ -114,7 +114,7 @@ def test_task_in_a_backlog_that_still_shrinks_is_not_lost():
     text = """
     duration = "1500ms"
     grace = "500ms"
-    system = { pattern = "leader-workers", options = { work = "20ms" } }
+    system = { pattern = "leader-workers", options = { task_time = "20ms" } }
     workload = { rate = 150, timeout = "300ms" }
     """
     assert run_seed(SeedJob(text, 1, schedule=())).verdict == "pass"

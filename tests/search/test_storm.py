@@ -117,7 +117,7 @@ def test_seeds_vary_what_the_file_leaves_open_and_nothing_that_it_sets():
 
 
 def test_pace_follows_the_timeouts_of_the_protocol():
-    options = '{ heartbeat = "200ms", election_timeout_min = "2s", election_timeout_max = "3s" }'
+    options = '{ heartbeat_interval = "200ms", election_timeout_min = "2s", election_timeout_max = "3s" }'
     assert 1.8 <= pilot_of(f'system = {{ pattern = "raft-election", options = {options} }}').pace_s <= 3.1
 
 

@@ -10,7 +10,7 @@ direction. Otherwise it is *half alive*, and the majority may rightly go on trus
     messages of n1 are delayed       n2 and n3 are a healthy majority, and n1 is half alive
     n1 and n2 have crashed           there is no healthy majority
 
-The runner uses this module to keep a fault going while a healthy majority stands still. The check `majority-goes-on`
+The runner uses this module to keep a fault going while a healthy majority stands still. The check `majority-available`
 uses it to judge that standstill, so the two always agree on which nodes should have worked.
 """
 

@@ -52,7 +52,7 @@ class Overload(NamedTuple):
     node: str
     start_ns: int
     end_ns: int
-    busy_share: float
+    utilization: float
     queue: int
     """The most messages that were in its inbox at once."""
     wait_ns: int
@@ -75,7 +75,7 @@ class Overload(NamedTuple):
             node=samples[0].node,
             start_ns=max(0, _start_ns(samples[0])),
             end_ns=samples[-1].time,
-            busy_share=sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples),
+            utilization=sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples),
             queue=max(sample.queue for sample in samples),
             wait_ns=max(sample.wait_ns for sample in samples),
             dropped=sum(sample.dropped for sample in samples),

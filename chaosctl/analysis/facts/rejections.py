@@ -93,7 +93,7 @@ class _Accounts:
     """What clients know about the balances."""
 
     def __init__(self, recording: Recording, debits: list[Call]) -> None:
-        self._limit = recording.info.int_option("limit") or inf
+        self._limit = recording.info.int_option("max_balance") or inf
         self._readings: defaultdict[str, list[_BalanceReading]] = defaultdict(list)
         for account, reading in _readings_of(recording):
             self._readings[account].append(reading)
@@ -148,7 +148,7 @@ def _item_account(item: int) -> str:
 
 def _readings_of(recording: Recording) -> Iterator[tuple[str, _BalanceReading]]:
     """Yield each balance that the options declare for the start, or that an answer showed."""
-    opening = recording.info.int_option("opening")
+    opening = recording.info.int_option("balance")
     declared = opening_balances(recording) if opening is None else {ONLY_ACCOUNT: opening}
     for account, balance in declared.items():
         yield account, _BalanceReading(BEFORE_FIRST_ROW, BEFORE_FIRST_ROW, balance)

@@ -123,7 +123,7 @@ def _if_agreed(by_rows: CheckResult, by_time: CheckResult) -> CheckResult:
 
 
 def _can_check_transfers(recording: Recording) -> bool:
-    """Return whether "ack-truth" has what it compares: the opening balances, and a transfer with a known outcome."""
+    """Return whether "response-matches-outcome" has the opening balances, and a transfer with a known outcome."""
     transfers = [call for call in calls_of(recording) if call.invoked.f == "transfer"]
     has_known_outcome = any(transfer.outcome != "info" for transfer in transfers)
     return has_known_outcome and bool(opening_balances(recording))

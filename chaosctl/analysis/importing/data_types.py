@@ -32,7 +32,7 @@ from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
 from chaosctl.support.errors import BadInput
 
-BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
+BANK_CHECKS = ("conservation", "response-matches-outcome", "no-overdraft")
 ISOLATION_CHECKS = tuple(LEVELS)
 MAX_SUGGESTED_TYPES = 3
 
@@ -109,7 +109,7 @@ DATA_TYPES = {
     "mutex": _object_type(Mutex),
     "queue": replace(_object_type(MODELS["queue"], *QUEUE_CHECKS), default_checks=("linearizable", "total-queue")),
     "set": _object_type(MODELS["set"], "set-full", fallback_check="set-full"),
-    "counter": _object_type(MODELS["counter"], "counter-sums", fallback_check="counter-sums"),
+    "counter": _object_type(MODELS["counter"], "counter-bounds", fallback_check="counter-bounds"),
     "log": _object_type(MODELS["log"]),
     "drained-queue": DataType(
         operations=MODELS["queue"].operations | {"drain"},

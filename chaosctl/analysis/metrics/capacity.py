@@ -19,7 +19,7 @@ from chaosctl.recording.spans import merge_spans, total_length_ns
 from chaosctl.support.units import NS_PER_S
 
 
-class BusyShare:
+class Utilization:
     """Utilization of the busiest node: the fraction of the time in which it was receiving or sending messages."""
 
     unit: ClassVar[str] = "share"
@@ -28,10 +28,10 @@ class BusyShare:
     needs = (CPU,)
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
-        def busy_share(samples: Sequence[CpuUsed]) -> float:
+        def utilization(samples: Sequence[CpuUsed]) -> float:
             return sum(sample.busy_ns for sample in samples) / sum(sample.length_ns for sample in samples)
 
-        return _by_phase_and_node(observed, busy_share)
+        return _by_phase_and_node(observed, utilization)
 
 
 class QueueLength:

@@ -36,8 +36,8 @@ from chaosctl.recording.spans import intersect_spans, merge_spans, total_length_
 from chaosctl.support.units import NS_PER_S, to_ns
 
 
-class Elections:
-    """Number of elections that a node won.
+class LeaderChanges:
+    """Number of elections that a node won, including the first one of the run.
 
     Like etcd's count of leader changes, it excludes elections that no node won. `failover-time` shows their cost.
     """
@@ -156,7 +156,7 @@ class FencedWrites:
         return counts_by_phase(observed, times_ns, samples=len(observed.events("written", "fenced")))
 
 
-class DamagingWrites:
+class UnfencedWrites:
     """Unfenced writes: those of stale leaders that the resource accepted.
 
     For example, the leader of term 4 wakes from a pause and writes to shared storage after the leader of term 5 did.

@@ -1,7 +1,7 @@
 """What it costs to replace a failed leader: time, and the work that it had under way.
 
     fault hits the leader      first suspicion or election      new leader
-    |───── detect-time ────────|                                |
+    |───── detection-time ────────|                                |
     |───── failover-time ───────────────────────────────────────|
 
 A *term* is the time in which one node is the leader. A fault *hits* a leader if it targets it or cuts it off from a
@@ -36,7 +36,7 @@ from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME, NS_PER_S
 
 
-class DetectTime:
+class DetectionTime:
     """Time from a fault on the leader until a node suspects it or starts an election. The longest counts.
 
     If the leader crashes at 1 s and the first election starts at 1.2 s, the value is 0.2 s. Nodes that a partition had
@@ -93,7 +93,7 @@ class FailoverTime:
         return with_polling_precision(values, observed)
 
 
-class TasksRepeated:
+class DuplicateExecutions:
     """Duplicate executions of tasks, beyond the first execution of each."""
 
     unit: ClassVar[str] = "runs"

@@ -1,7 +1,7 @@
 """The quality of failure detectors: how often they suspect a running node, and how soon a crashed one.
 
 The metrics follow Chen, Toueg and Aguilera, "On the Quality of Service of Failure Detectors" (2002), whose symbols
-the docstrings give. Their third metric, the detection time, is reported as `detect-time` by failover.py.
+the docstrings give. Their third metric, the detection time, is reported as `detection-time` by failover.py.
 
 A *monitor* is a node that watches others, and *suspects* those that it believes to have crashed. To suspect a node
 that runs is a *mistake*, even if that node is paused or partitioned off.

@@ -147,7 +147,7 @@ class Redeliveries:
         return counts_by_phase(observed, times_ns, samples=len(observed.events("message_stored")))
 
 
-class DuplicatesAbsorbed:
+class DeduplicatedMessages:
     """Messages and steps that were deduplicated, and so had no effect.
 
     These are messages of an outbox or broker, prepares and commits, Try, Confirm and Cancel, and steps and

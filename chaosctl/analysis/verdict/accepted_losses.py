@@ -117,7 +117,7 @@ def _other_violation(name: str, result: CheckResult, recording: Recording) -> Ch
     """Return what a failed check finds apart from the lost writes, or None if it finds nothing else."""
     if name == DURABILITY:
         return None
-    if getattr(load_check(name, pattern=recording.info.pattern), "holds_despite_loss", False):
+    if getattr(load_check(name, info=recording.info), "holds_despite_loss", False):
         return result
     if recording.info.workload not in KEYED_WORKLOADS:
         is_only_loss = bool(result.damage) and all("lost-writes" in damage.counted_as for damage in result.damage)

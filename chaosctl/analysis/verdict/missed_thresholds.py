@@ -7,8 +7,8 @@
 The most striking event of a run, such as an election, is often not the cause. In this example, operations failed only
 because their clients kept asking a node that was down.
 
-A metric that does not count operations, such as `elections`, gets no such evidence. Neither does a threshold that was
-missed because the system did too well, as when an experiment demands an outage that did not happen.
+A metric that does not count operations, such as `leader-changes`, gets no such evidence. Neither does a threshold that
+was missed because the system did too well, as when an experiment demands an outage that did not happen.
 """
 
 from collections import defaultdict
@@ -92,7 +92,7 @@ def _finder_for(threshold: ThresholdResult) -> _Finder | None:
         "latency-max": _slow,
         "operations": _of_type,
         "downtime": _of_longest_outage,
-        "recovery-time": _after_faults,
+        "recovery-after-fault": _after_faults,
         "stale-reads": _stale,
         "lost-writes": _lost,
     }

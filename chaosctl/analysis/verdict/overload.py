@@ -58,7 +58,7 @@ TREND_PARTS = 8
 LOAD_SHARE = 0.4
 """A rate should be this share of what a service can serve. Operations come at random times, and form queues."""
 
-MIN_BUSY_SHARE = 0.5
+MIN_UTILIZATION = 0.5
 """A simulated node that drops messages while it is less busy than this lacks a longer queue, and not speed."""
 
 OVERLOADED = "overloaded"
@@ -122,9 +122,9 @@ def describe_overloads(recording: Recording) -> str:
     dropped = f", {worst.dropped} dropped" if worst.dropped else ""
     text = (
         f"{worst.node} was overloaded from {worst.start_ns / NS_PER_S:.1f} s {until}: "
-        f"{100 * worst.busy_share:.0f} % busy, {queue}, waits of up to {worst.wait_ns / NS_PER_S:.3g} s{dropped}."
+        f"{100 * worst.utilization:.0f} % busy, {queue}, waits of up to {worst.wait_ns / NS_PER_S:.3g} s{dropped}."
     )
-    if worst.busy_share < MIN_BUSY_SHARE and worst.dropped:
+    if worst.utilization < MIN_UTILIZATION and worst.dropped:
         text += " It was mostly idle, so cpu.queue is too short for its bursts of messages."
     others = sorted({overload.node for overload in overloads} - {worst.node})
     return f"{text} Also overloaded: {', '.join(others)}." if others else text

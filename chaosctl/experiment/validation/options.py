@@ -1,6 +1,6 @@
 """Validates `[system.options]` and `[workload.options]` against the struct that a pattern or workload declares.
 
-The type of a field says what the file may write: `retry: Retry = 0.05` allows `retry = "80ms"`.
+The type of a field says what the file may write: `retry_interval: Retry = 0.05` allows `retry_interval = "80ms"`.
 
 The structs use msgspec, so that node processes need not import pydantic. msgspec stops at the first error, so options
 are checked one by one. Durations such as "50ms" are converted to seconds, and "20%" to 0.2.

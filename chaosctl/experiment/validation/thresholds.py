@@ -69,7 +69,7 @@ def _unknown_metric_text(scope: Scope, word: str) -> str:
     if any(f"-{name}-" in f"-{word}-" for name in metrics):  # Such as "majority-availability".
         return f"{problem} {SELECTOR_HINT}"
     nearest = nearest_name(word, offered)
-    if nearest and not nearest.startswith(f"{word}-"):  # "duplicates" need not mean "duplicates-absorbed".
+    if nearest and not nearest.startswith(f"{word}-"):  # "duplicates" need not mean "deduplicated-messages".
         return problem
     if not nearest and (meant := synonym_of(word, metrics)) and (reason := _metric_error(scope, meant)):
         problem += f" The similar metric {reason}"

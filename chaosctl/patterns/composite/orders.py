@@ -1,16 +1,16 @@
 """A shop built for availability (BASE): its parts work without each other, and agree later.
 
 There are three parts. A *storefront* accepts the orders of customers, each for one unit of an item. A *stock* is a
-warehouse that sells units, and its *levels* say how many of each item are left. A *till* takes payments. The experiment
-places them (`[system.roles]`): all in one process, each on a node of its own, or several of each.
+warehouse that sells units, and its *levels* say how many of each item are left. A *payment* node charges orders. The
+experiment places them (`[system.roles]`): all in one process, each on a node of its own, or several of each.
 
 A storefront accepts an order even if it can reach no other part. It then repeats each message until it is answered:
 
-    pending ── a stock sells a unit ── a till charges the order ──> filled
+    pending ── a stock sells a unit ── a payment node charges the order ──> filled
        └────── no stock has a unit ───────────────────────────────> refused
 
 So an order that a customer was told of is never lost. It is sold and charged once, or not at all, and no unit is sold
-twice. The cost: customers see data that may be as old as the option `expiry`, and an order stays pending while a part
+twice. The cost: customers see data that may be as old as the option `ttl`, and an order stays pending while a part
 that it needs is down.
 
 BASE stands for basically available, soft state, eventually consistent. *Soft state* is data that a storefront keeps
@@ -64,7 +64,7 @@ class Order(msgspec.Struct):
     sold: bool = False
     """A stock has sold a unit for it. Only the charge is left to do."""
     asked: str = ""
-    """The node whose answer the order waits for, or "" if there is none: a stock until `sold` is true, then a till.
+    """The node whose answer the order waits for, or "": a stock until `sold` is true, then a payment node.
 
     It is on disk before the request leaves. That node may have acted even if its answer was lost. So the storefront
     asks the same node again, also after a crash: another one would sell or charge a second time.
@@ -149,7 +149,7 @@ class ReserveOk(Message):
 
 
 class Charge(Message):
-    """A storefront asks a till to charge an order."""
+    """A storefront asks a payment node to charge an order."""
 
     number: int
 
@@ -193,7 +193,7 @@ class SalesOk(Message):
 
 
 class Charges(Message):
-    """An audit asks a till for its charges."""
+    """An audit asks a payment node for its charges."""
 
 
 class ChargesOk(Message):
@@ -230,7 +230,7 @@ class FoundEmpty(Event):
 
 
 class Charged(Event):
-    """A till charged this order."""
+    """A payment node charged this order."""
 
     order: int
 
@@ -257,7 +257,7 @@ class Stored(Event):
     version: int
 
 
-# Stocks and tills.
+# Stocks and payment nodes.
 
 
 class Stock(Role["OrdersOptions"]):
@@ -327,7 +327,7 @@ class Stock(Role["OrdersOptions"]):
         await self.reply(sales, SalesOk(sold=self.sales))
 
 
-class Till(Role["OrdersOptions"]):
+class Payment(Role["OrdersOptions"]):
     """Charges each order once."""
 
     async def start(self) -> None:
@@ -413,7 +413,7 @@ class Storefront(Role["OrdersOptions"]):
         fresh = self.fresh_levels()
         if not fresh:
             text = "the cached stock has expired"
-            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, text, timer=self.timer("expiry"))
+            raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, text, timer=self.timer("ttl"))
         await self.reply(browse, BrowseOk(left={stock: left[browse.item] for stock, left in fresh.items()}))
 
     async def on_place(self, place: Place) -> None:
@@ -437,7 +437,7 @@ class Storefront(Role["OrdersOptions"]):
     # From a pending order to a filled or refused one. Each step is on disk before the next one begins.
 
     async def fulfil(self, number: int) -> None:
-        """Have one stock sell a unit, then one till charge the order. Refuse it if no stock has a unit left.
+        """Have one stock sell a unit, then one payment node charge the order. Refuse it if no stock has a unit left.
 
         After a crash, this runs again from the top, and the saved fields `asked` and `sold` skip what is done.
         """
@@ -448,8 +448,8 @@ class Storefront(Role["OrdersOptions"]):
             await self.settle(number, "refused")
             return
         if not order.asked:
-            till = self.random.choice(self.placement["till"])
-            order = await self.advance(number, replace(order, asked=till))
+            payment_node = self.random.choice(self.placement["payment"])
+            order = await self.advance(number, replace(order, asked=payment_node))
         async with self.next_lane(order.asked):
             await self.charge(number, order)
         await self.settle(number, "filled")
@@ -500,7 +500,7 @@ class Storefront(Role["OrdersOptions"]):
                 return answer.sold
 
     async def charge(self, number: int, order: Order) -> None:
-        """Ask the order's till until it answers."""
+        """Ask the order's payment node until it answers."""
         backoff = Backoff(self)
         while True:
             try:
@@ -544,13 +544,13 @@ class Storefront(Role["OrdersOptions"]):
             self.refresh_count += 1
             for stock in self.placement["stock"]:
                 self.spawn(self.ask_levels, stock)
-            await self.sleep(self.options.refresh)
+            await self.sleep(self.options.refresh_interval)
 
     async def ask_levels(self, stock: str) -> None:
         """Remember what a stock has left, with the time of the question. A late answer may be that old."""
         asked_at = Timestamp(self.now(), self.refresh_count)
         try:
-            answer = await self.rpc(stock, Levels(), self.options.expiry, LevelsOk)
+            answer = await self.rpc(stock, Levels(), self.options.ttl, LevelsOk)
         except RpcError:
             return
         if stock not in self.levels or asked_at > self.levels[stock].asked_at:
@@ -561,15 +561,15 @@ class Storefront(Role["OrdersOptions"]):
         return {stock: cached.left for stock, cached in self.levels.items() if self.is_fresh(cached.asked_at)}
 
     def is_fresh(self, asked_at: Timestamp) -> bool:
-        """Return whether an answer is younger than `expiry`, both by the clock and by the refreshes since.
+        """Return whether an answer is younger than `ttl`, both by the clock and by the refreshes since.
 
         The clock alone is not enough: if it is set back, an old answer looks young again. The count of refreshes never
-        goes back. With `expiry = 0.3` and `refresh = 0.05`, an answer expires after about six refreshes, whatever the
-        clock says.
+        goes back. With `ttl = 0.3` and `refresh_interval = 0.05`, an answer expires after about six refreshes, whatever
+        the clock says.
         """
         age = self.now() - asked_at.time
         refreshes_since = self.refresh_count - asked_at.refresh_count
-        return 0 <= age <= self.options.expiry and refreshes_since <= self.options.expiry / self.options.refresh
+        return 0 <= age <= self.options.ttl and refreshes_since <= self.options.ttl / self.options.refresh_interval
 
     # Copies at the other storefronts.
 
@@ -582,7 +582,7 @@ class Storefront(Role["OrdersOptions"]):
     async def share_periodically(self) -> None:
         """Send changed orders to the other storefronts."""
         while True:
-            await self.sleep(self.options.refresh)
+            await self.sleep(self.options.refresh_interval)
             for peer, orders in self.unshared.items():
                 if orders:
                     self.spawn(self.share_with, peer)
@@ -594,7 +594,7 @@ class Storefront(Role["OrdersOptions"]):
         # Sync first. Otherwise a crash here could undo a change that the other storefront already has.
         await self.store.sync("share")
         try:
-            await self.rpc(peer, Share(orders=changed), self.options.expiry, ShareOk)
+            await self.rpc(peer, Share(orders=changed), self.options.ttl, ShareOk)
         except RpcError:
             return
         for number, order in changed:
@@ -620,18 +620,18 @@ class OrdersOptions(Options, frozen=True):
     """Number of items."""
     units: Amount = 60
     """Units of each item, in all stocks together."""
-    refresh: Interval = 0.05
+    refresh_interval: Interval = 0.05
     """How often a storefront gets new data from the stocks and the other storefronts."""
-    expiry: Timeout = 0.3
+    ttl: Timeout = 0.3
     """Maximum age of the data that a storefront has from other nodes."""
-    retry: Retry = 0.1
+    retry_interval: Retry = 0.1
     """Time until an unacknowledged request is retried."""
 
 
 # Broken variants: each overrides one step of one role.
 
 
-class AcknowledgesFirst(Storefront):
+class AckBeforeFsync(Storefront):
     """Acknowledges an order before it is on disk. A crash in between loses the order."""
 
     violates = "durability"
@@ -644,16 +644,16 @@ class AcknowledgesFirst(Storefront):
 class NeverExpires(Storefront):
     """Serves `browse` from stale data, without an age limit."""
 
-    violates = "soft-state-bounded"
+    violates = "bounded-staleness"
 
     def is_fresh(self, asked_at: Timestamp) -> bool:  # noqa: ARG002 (the bug)
         return True
 
 
-class SellsAgain(Stock):
+class NotIdempotent(Stock):
     """Treats a retried order as a new one."""
 
-    violates = "sold-once"
+    violates = "idempotency"
 
     async def on_reserve(self, reserve: Reserve) -> None:
         self.sell(reserve.number, reserve.item)
@@ -664,7 +664,7 @@ class SellsAgain(Stock):
 class WholeStock(Stock):
     """Each stock sells all units, as if the other stocks sold none."""
 
-    violates = "never-oversold"
+    violates = "no-overselling"
 
     def quota(self) -> int:
         return self.options.units
@@ -673,11 +673,18 @@ class WholeStock(Stock):
 ORDERS = Pattern(
     name="orders",
     summary="A shop of independent services that are eventually consistent (BASE)",
-    roles=AlwaysResponding({"storefront": Storefront, "stock": Stock, "till": Till}),
+    roles=AlwaysResponding({"storefront": Storefront, "stock": Stock, "payment": Payment}),
     workloads=("shop",),
-    checks=("durability", "orders-settled", "sold-once", "never-oversold", "soft-state-bounded", "discarded-for-good"),
+    checks=(
+        "durability",
+        "orders-settled",
+        "idempotency",
+        "no-overselling",
+        "bounded-staleness",
+        "no-resurrected-versions",
+    ),
     tolerates=CRASH_RECOVERY,
-    swarm={"system.options.units": [8, 30], "system.options.expiry": ["150ms", "300ms"]},
+    swarm={"system.options.units": [8, 30], "system.options.ttl": ["150ms", "300ms"]},
     work_fields=("number", "order"),
     key_steps={
         PlaceOk: "accepts an order locally; it is {status}",
@@ -688,9 +695,9 @@ ORDERS = Pattern(
     options=OrdersOptions,
     settle=1.0,
     broken={
-        "acknowledges-first": AcknowledgesFirst,
+        "ack-before-fsync": AckBeforeFsync,
         "never-expires": NeverExpires,
-        "sells-again": SellsAgain,
+        "not-idempotent": NotIdempotent,
         "whole-stock": WholeStock,
     },
     serving_role="storefront",

@@ -5,7 +5,7 @@ from chaosctl.node.role import Role
 from chaosctl.patterns.composite.split_brain import Account, Append, Have
 
 
-class AnswersFirst(Account):
+class AckBeforeReplication(Account):
     """Acknowledges an account entry when only its local replica has it. After a partition, the entry is lost."""
 
     violates = "durability"
@@ -27,7 +27,7 @@ class LongestWins(Account):
         return len(report.entries), report.entries_term
 
 
-class NoFence(Account):
+class NoFencing(Account):
     """Accepts entries from any leader, even a stale one."""
 
     violates = "durability"
@@ -37,4 +37,8 @@ class NoFence(Account):
         return bool(append.term)
 
 
-BROKEN: dict[str, type[Role]] = {"answers-first": AnswersFirst, "longest-wins": LongestWins, "no-fence": NoFence}
+BROKEN: dict[str, type[Role]] = {
+    "ack-before-replication": AckBeforeReplication,
+    "longest-wins": LongestWins,
+    "no-fencing": NoFencing,
+}

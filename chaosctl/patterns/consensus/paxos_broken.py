@@ -40,7 +40,7 @@ class LearnsFromAny(Learner):
 
     violates = "learned-is-chosen"
 
-    def phase_2_quorum(self) -> int:
+    def accept_quorum(self) -> int:
         return 1
 
 
@@ -49,7 +49,7 @@ class SeesOneAsChosen(Proposer):
 
     violates = "learned-is-chosen"
 
-    def phase_2_quorum(self) -> int:
+    def accept_quorum(self) -> int:
         return 1
 
 

@@ -176,7 +176,7 @@ class Member(Replica):
         while self.orders.get(change.subject) is change:
             for node in self.placement["voter"]:
                 await self.send(node, change)
-            await self.sleep(self.options.retry)
+            await self.sleep(self.options.retry_interval)
 
     async def on_change_ok(self, answer: ChangeOk) -> None:
         """Stop repeating a change."""
@@ -235,7 +235,7 @@ class Member(Replica):
         self.report(change.subject, "no majority has stored it")
         await self.replicate()
         while not leadership.is_over and self.commit_index < index:
-            await self.sleep(self.options.heartbeat)
+            await self.sleep(self.options.heartbeat_interval)
         if not leadership.is_over:
             # A removed node learns of it only now. Had it stopped standing for election earlier, the longest log could
             # be its own, and then nobody could win.
@@ -266,10 +266,10 @@ class Member(Replica):
 
     async def ask_for_handover(self) -> bool:
         """Return whether a leader has agreed to hand over. One that has missed two heartbeats is not even asked."""
-        if self.leader is None or self.now() - (self.heard_leader_at or 0) > 2 * self.options.heartbeat:
+        if self.leader is None or self.now() - (self.heard_leader_at or 0) > 2 * self.options.heartbeat_interval:
             return False
         try:
-            await self.rpc(self.leader, HandOver(), self.options.retry, HandOverOk)
+            await self.rpc(self.leader, HandOver(), self.options.retry_interval, HandOverOk)
         except RpcError:
             return False
         return True

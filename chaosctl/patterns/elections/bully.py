@@ -7,11 +7,11 @@ too. So the highest member always takes over, even from a coordinator that works
 
 Hector Garcia-Molina, "Elections in a Distributed Computing System" (1982), section IV, called "the paper" here. The
 paper assumes that a message travels for at most T_m, a member answers within T_p, and there are no partitions.
-Otherwise two members may lead. The option `rule = "none"` is the algorithm of the paper, and shows this.
+Otherwise two members may lead. The option `quorum = "none"` is the algorithm of the paper, and shows this.
 
-With `rule = "majority"`, the default, a coordinator serves only while a majority of all members answers its heartbeats.
-An isolated coordinator may not know yet that another one leads. So it answers a client only after a majority has
-answered a new round of heartbeats.
+With `quorum = "majority"`, the default, a coordinator serves only while a majority of all members answers its
+heartbeats. An isolated coordinator may not know yet that another one leads. So it answers a client only after a
+majority has answered a new round of heartbeats.
 
 Every coordinator has a new *term*, a number that tells its heartbeats from those of earlier coordinators. A member
 syncs a term to disk before it sends or obeys it. One weakness remains: the highest member may be able to send but not
@@ -128,7 +128,7 @@ class Member(Role["BullyOptions"]):
         A follower listens for the coordinator. The coordinator listens for a majority of the members.
         """
         while True:
-            await self.sleep(self.options.heartbeat)
+            await self.sleep(self.options.heartbeat_interval)
             if self.coordinator == self.node_id:
                 await self.send_heartbeats()
             if self.suspicion.is_suspected():
@@ -156,9 +156,9 @@ class Member(Role["BullyOptions"]):
         for node in self.members[self.rank + 1 :]:
             await self.send(node, Election(attempt=attempt))
         if self.rank + 1 < len(self.members):
-            await self.sleep(self.options.answer_timeout)
+            await self.sleep(self.options.response_timeout)
         if self.is_outranked:
-            await self.sleep(self.options.suspect)  # The new coordinator has this time to announce itself.
+            await self.sleep(self.options.failure_timeout)  # The new coordinator has this time to announce itself.
         elif attempt == self.attempt:
             await self.become_coordinator()
         # If `attempt` has changed, `follow` has ended this election, and another one may be running by now.
@@ -324,42 +324,42 @@ class Member(Role["BullyOptions"]):
 class BullyOptions(DetectorOptions, frozen=True):
     """Which members may work, and the message delays that the paper assumes."""
 
-    only_in: ClassVar = {"tie_breaker": Mode("rule", "majority")}
-    reply_timeouts: ClassVar = ("answer_timeout",)
+    only_in: ClassVar = {"tie_breaker": Mode("quorum", "majority")}
+    reply_timeouts: ClassVar = ("response_timeout",)
 
-    rule: Literal["majority", "none"] = "majority"
+    quorum: Literal["majority", "none"] = "majority"
     """"majority": the leader serves only while a majority of all members responds. "none": the algorithm of the paper,
     for networks without partitions.
     """
     tie_breaker: str = ""
     """The node that breaks a tie: exactly half of the members count as a majority if they include it."""
-    heartbeat: Interval = 0.02
+    heartbeat_interval: Interval = 0.02
     """Time between heartbeats of the leader."""
-    suspect: Timeout = 0.12
+    failure_timeout: Timeout = 0.12
     """With "fixed": time without a heartbeat until a member suspects the leader. Also how long a member waits for the
     new leader after an election.
     """
-    answer_timeout: Timeout = 0.06
+    response_timeout: Timeout = 0.06
     """A member without a response by then counts as crashed (2 T_m + T_p in the paper)."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a member waits for the response to a request that it forwards."""
 
     def uses_quorum(self) -> bool:
-        return self.rule == "majority"
+        return self.quorum == "majority"
 
     def is_quorum(self, members: set[str], total: int) -> bool:
         """Return whether these of `total` members may work: a majority, or half of them with the tie-breaker.
 
-        If the members split into two equal halves, only one half has the tie-breaker. With `rule = "none"`, any one
+        If the members split into two equal halves, only one half has the tie-breaker. With `quorum = "none"`, any one
         member is enough.
         """
-        if self.rule == "none":
+        if self.quorum == "none":
             return bool(members)
         is_half = 2 * len(members) == total
         return len(members) >= majority(total) or (is_half and self.tie_breaker in members)
 
 
-MAJORITY_RULE = {"with the majority rule": Remedy(["system.options.rule=majority"])}
+MAJORITY_RULE = {"with the majority rule": Remedy(["system.options.quorum=majority"])}
 """The remedy for a split brain."""
 
 BULLY = Pattern(
@@ -372,11 +372,11 @@ BULLY = Pattern(
     workloads=("leadership", "fenced-work"),
     checks=(
         "election-safety",
-        "terms-grow",
-        "one-effective-leader",
-        "minority-silent",
-        "leader-in-the-end",
-        "leader-agreed",
+        "monotonic-terms",
+        "fencing",
+        "quorum-required",
+        "eventual-leader",
+        "leader-agreement",
     ),
     target_words={"coordinator": "leader"},
     cost_metrics={"failover-time": "until a new leader was elected", "messages-per-election": ""},

@@ -53,7 +53,7 @@ class Watched(Role[NfdOptions]):
 
     async def send_heartbeats(self) -> None:
         """Send heartbeat i at i * period by the clock. So a restart or a pause does not change the numbers."""
-        period = self.options.heartbeat
+        period = self.options.heartbeat_interval
         while True:
             # The last sleep may have ended just before its period began. Rounding down would then repeat that number.
             number = round(self.now() / period) + 1
@@ -82,7 +82,7 @@ class Monitor(Role[NfdOptions]):
         while not suspicion.is_suspected():
             remaining = suspicion.detector.fresh_until - self.now()
             # Look again at least once per period: `fresh_until` and the clock can both change during the sleep.
-            await self.sleep(max(min(remaining, self.options.heartbeat), MIN_WAIT_S))
+            await self.sleep(max(min(remaining, self.options.heartbeat_interval), MIN_WAIT_S))
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Count a heartbeat. If its sender was suspected and is trusted again, watch it again."""
@@ -109,7 +109,7 @@ FAILURE_DETECTOR = Pattern(
     workloads=("suspects",),
     checks=("strong-completeness", "eventual-accuracy"),
     cost_metrics={
-        "detect-time": "until every monitor suspected a crashed node",
+        "detection-time": "until every monitor suspected a crashed node",
         "mistake-rate": "false suspicions of a node by a monitor",
     },
     options=NfdOptions,

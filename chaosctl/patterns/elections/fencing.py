@@ -152,10 +152,10 @@ class Resource(Role):
 # The broken variant that all election patterns share.
 
 
-class NoFence(Resource):
+class NoFencing(Resource):
     """The resource accepts every fencing token. Late writes of a stale leader are accepted."""
 
-    violates = "one-effective-leader"
+    violates = "fencing"
 
     def is_fenced(self, token: int) -> bool:  # noqa: ARG002 (the bug)
         return False

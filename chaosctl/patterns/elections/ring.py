@@ -112,7 +112,7 @@ class RingMember(Role["RingOptions"]):
     async def watch(self) -> None:
         """Once per heartbeat: send the announcement as the leader, and react if `suspicion` has timed out."""
         while True:
-            await self.sleep(self.options.heartbeat)
+            await self.sleep(self.options.heartbeat_interval)
             if self.leader == self.node_id:
                 self.spawn(self.begin_circuit)
             if self.suspicion.is_suspected():
@@ -156,7 +156,7 @@ class RingMember(Role["RingOptions"]):
     async def ping_skipped(self) -> None:
         """Ask skipped members whether they are running again."""
         while True:
-            await self.sleep(self.options.heartbeat)
+            await self.sleep(self.options.heartbeat_interval)
             for node in sorted(self.skipped):
                 await self.send(node, Ping())
 
@@ -339,7 +339,7 @@ class RingOptions(DetectorOptions, frozen=True):
 
     only_in: ClassVar = ONLY_WITH_FIXED
 
-    heartbeat: Interval = 0.03
+    heartbeat_interval: Interval = 0.03
     """Time between the heartbeats that the leader sends round the ring."""
     hop_timeout: Timeout = 0.03
     """A member that does not acknowledge a message by then is skipped until it responds again."""
@@ -357,11 +357,11 @@ RING = Pattern(
     workloads=("leadership", "fenced-work"),
     checks=(
         "election-safety",
-        "terms-grow",
-        "one-effective-leader",
-        "minority-silent",
-        "leader-in-the-end",
-        "leader-agreed",
+        "monotonic-terms",
+        "fencing",
+        "quorum-required",
+        "eventual-leader",
+        "leader-agreement",
     ),
     target_words={"coordinator": "leader"},
     cost_metrics={"failover-time": "until a new leader was elected", "messages-per-election": ""},

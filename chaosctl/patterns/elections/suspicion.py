@@ -38,18 +38,18 @@ INTERVAL_WINDOW = 200
 MIN_RELATIVE_DEVIATION = 0.05
 """Phi accrual: least standard deviation, as a share of the mean. Else regular heartbeats would make it too strict."""
 
-ONLY_WITH_FIXED = {"suspect": Mode("detector", "fixed")}
-"""The `only_in` of a pattern in which nothing but the detector reads `suspect`."""
+ONLY_WITH_FIXED = {"failure_timeout": Mode("detector", "fixed")}
+"""The `only_in` of a pattern in which nothing but the detector reads `failure_timeout`."""
 
 
 class DetectorOptions(Options, frozen=True):
     """When a silent node is suspected."""
 
-    heartbeat: Interval = 0.02
+    heartbeat_interval: Interval = 0.02
     """Time between heartbeats."""
     detector: Literal["fixed", "phi-accrual"] = "fixed"
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
-    suspect: Timeout = 0.25
+    failure_timeout: Timeout = 0.25
     """With "fixed": time without a heartbeat until a node is suspected."""
 
 
@@ -72,7 +72,7 @@ class SuspicionOptions(Protocol):
     """The options that a detector needs from the pattern that hosts it. Most patterns extend `DetectorOptions`."""
 
     @property
-    def heartbeat(self) -> float:
+    def heartbeat_interval(self) -> float:
         """Seconds between heartbeats."""
 
     @property
@@ -80,7 +80,7 @@ class SuspicionOptions(Protocol):
         """The name of the rule."""
 
     @property
-    def suspect(self) -> float:
+    def failure_timeout(self) -> float:
         """Seconds of silence that the rule "fixed" allows."""
 
 
@@ -157,11 +157,11 @@ class NfdS:
 def make_detector(options: SuspicionOptions, now: float) -> FailureDetector:
     """Return the rule that the options name."""
     if isinstance(options, NfdOptions) and options.detector == "nfd-s":
-        return NfdS(options.heartbeat, options.shift, now)
+        return NfdS(options.heartbeat_interval, options.shift, now)
     if options.detector == "phi-accrual":
         threshold = options.phi if isinstance(options, NfdOptions) else PHI_THRESHOLD
-        return PhiAccrual(threshold, options.heartbeat, now)
-    return FixedTimeout(options.suspect, now)
+        return PhiAccrual(threshold, options.heartbeat_interval, now)
+    return FixedTimeout(options.failure_timeout, now)
 
 
 class Suspected(Event):

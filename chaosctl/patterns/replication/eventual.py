@@ -266,7 +266,7 @@ class Replica(Role["EventualOptions"]):
         self.last_stamp_time = 0.0  # With wall clocks: the time that this node gave to its latest write.
         for key in self.copies:
             self.record_version(key)
-        if self.options.gossip:
+        if self.options.gossip_interval:
             self.spawn(self.gossip)
 
     @only_in_play
@@ -319,7 +319,7 @@ class Replica(Role["EventualOptions"]):
 
     def next_stamp(self, previous: Stamp) -> Stamp:
         """Return the timestamp for a write: `previous` plus 1 with Lamport clocks, or else this node's clock time."""
-        if self.options.stamps == "lamport":
+        if self.options.timestamps == "lamport":
             return Stamp(previous.time + 1, self.actor)
         self.last_stamp_time = max(self.now(), self.last_stamp_time + MIN_TICK_S)
         return Stamp(self.last_stamp_time, self.actor)
@@ -486,7 +486,7 @@ class Replica(Role["EventualOptions"]):
     async def gossip(self) -> None:
         """Push everything to a random node from time to time."""
         while len(self.nodes) > 1:
-            await self.sleep(self.options.gossip * self.random.uniform(0.5, 1.5))
+            await self.sleep(self.options.gossip_interval * self.random.uniform(0.5, 1.5))
             peer = self.choose_peer()
             await self.send(peer, Push(states=self.shared_with(peer)))
 
@@ -582,7 +582,7 @@ class EventualOptions(Options, frozen=True):
     """How replicas resolve conflicts, and how they exchange writes."""
 
     only_in: ClassVar = {
-        "stamps": Mode("conflict", "last-writer-wins"),
+        "timestamps": Mode("conflict", "last-writer-wins"),
         "handoff_interval": Mode("handoff", value=True),
     }
 
@@ -590,7 +590,7 @@ class EventualOptions(Options, frozen=True):
     """Of concurrent writes, "last-writer-wins" keeps the newest. "siblings" keeps all until the next write. Sets and
     counters always merge.
     """
-    stamps: Literal["lamport", "wall"] = "lamport"
+    timestamps: Literal["lamport", "wall"] = "lamport"
     """What makes a write newer: "lamport" clocks, or the "wall" clocks of the nodes."""
     n: Annotated[int, Meta(ge=0)] = 0
     """Replicas of each key. 0 means all nodes."""
@@ -600,7 +600,7 @@ class EventualOptions(Options, frozen=True):
     """Replicas that must acknowledge a write."""
     ask: Literal["all", "quorum"] = "all"
     """Send each request to "all" replicas, or only to a random "quorum"."""
-    gossip: Pause = 0.05
+    gossip_interval: Pause = 0.05
     """Time between exchanges with a random node. 0 means never."""
     read_repair: bool = True
     """A read updates stale replicas."""
@@ -629,7 +629,7 @@ EVENTUAL = Pattern(
     roles=AlwaysResponding({"replica": Replica, "handoff": Handoff}),
     roles_on_every_node=("replica",),
     workloads=("key-value", "set", "counter"),
-    checks=("convergence", "hints-delivered", "discarded-for-good"),
+    checks=("convergence", "hints-delivered", "no-resurrected-versions"),
     cost_metrics={"convergence-time": "of observed replication lag"},
     options=EventualOptions,
     settle=1.0,  # Seconds without requests, in which the replicas converge before clients read for the last time.
@@ -637,7 +637,7 @@ EVENTUAL = Pattern(
     tolerates=CRASH_RECOVERY,
     swarm={
         "system.options.conflict": ["last-writer-wins", "siblings"],
-        "system.options.stamps": ["lamport", "wall"],
+        "system.options.timestamps": ["lamport", "wall"],
         "system.options.n": [0, 3],
         "system.options.r": [1, 2],
         "system.options.w": [1, 2],

@@ -14,7 +14,7 @@ class ReadsAlone(Server):
         """Return at once."""
 
 
-class NoFence(Server):
+class NoFencing(Server):
     """The backup accepts writes from a stale primary, which therefore never steps down."""
 
     violates = "linearizable"
@@ -24,7 +24,7 @@ class NoFence(Server):
         return True
 
 
-class AcknowledgesFirst(Server):
+class AckBeforeFsync(Server):
     """The backup acknowledges a write before it is on disk. If it crashes and becomes primary, the write is lost."""
 
     violates = "linearizable"
@@ -37,7 +37,7 @@ class AcknowledgesFirst(Server):
         await self.reply(request, ReplicateOk())
 
 
-class AnswersFirst(Server):
+class AckBeforeReplication(Server):
     """Acknowledges a write before the backup has it. A crash in between loses the write."""
 
     violates = "linearizable"
@@ -57,8 +57,8 @@ class KeepsOldCopy(Server):
 
 BROKEN: dict[str, type[Role]] = {
     "reads-alone": ReadsAlone,
-    "no-fence": NoFence,
-    "acknowledges-first": AcknowledgesFirst,
-    "answers-first": AnswersFirst,
+    "no-fencing": NoFencing,
+    "ack-before-fsync": AckBeforeFsync,
+    "ack-before-replication": AckBeforeReplication,
     "keeps-old-copy": KeepsOldCopy,
 }

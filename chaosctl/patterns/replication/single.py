@@ -99,7 +99,7 @@ class Server(Role[SingleOptions]):
 # Broken variants: each overrides one step.
 
 
-class AnswersFirst(Server):
+class AckBeforeFsync(Server):
     """Acknowledges a write before it is on disk. A crash in between loses the write."""
 
     violates = "linearizable"
@@ -135,7 +135,7 @@ SINGLE = Pattern(
     tolerates=CRASH_RECOVERY,
     swarm={"workload.options.cas": [0.0, 0.2]},
     options=SingleOptions,
-    broken={"answers-first": AnswersFirst, "forgets-reads": ReadsUnsynced},
+    broken={"ack-before-fsync": AckBeforeFsync, "forgets-reads": ReadsUnsynced},
     client_card=confirmed_writes,
     remedies={"with a replicated store": Remedy(["system.pattern=raft"])},
 )

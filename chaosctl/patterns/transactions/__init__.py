@@ -1,1 +1,1 @@
-"""Distributed transactions: two-phase commit (XA), TCC, saga, outbox and message transaction."""
+"""Distributed transactions: two-phase commit (XA), TCC, saga, outbox and transactional message."""

@@ -12,7 +12,7 @@ The shop keeps its goods in accounts too. An order of the item i0 at a price of 
 Such a mapping from accounts to amounts has the type `Effects`. The node that stores an account is its *holder*.
 
 The legs of a request add up to zero, so the checks can tell when a pattern creates or loses money or goods. Two-phase
-commit, TCC, sagas, the outbox and message transactions differ in how they apply all legs of a request, or none.
+commit, TCC, sagas, the outbox and transactional messages differ in how they apply all legs of a request, or none.
 """
 
 from collections import ChainMap
@@ -186,9 +186,8 @@ def success_reply(request: Transfer | Order) -> TransferOk | OrderOk:
 # The functions lock accounts in sorted order, so that transactions on one node do not deadlock.
 
 
-async def open_accounts(role: Role[AccountOptions]) -> None:
+async def open_accounts(role: Role[AccountOptions], holders: tuple[str, ...]) -> None:
     """Write the opening balances of the accounts that this node holds, unless an earlier start did."""
-    holders = role.placement["resource-manager"]
     async with role.database.transaction("open") as transaction:
         if await transaction.get("opened", bool, default=False):
             return

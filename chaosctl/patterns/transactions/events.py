@@ -4,7 +4,7 @@ A *gid* is the global ID of a transaction, the same on all nodes. A transfer tha
 
     Began -> Prepared (each node) -> Decided -> BranchCommitted (each node) -> Ended
 
-In a saga, an outbox or a message transaction, a node prepares and commits in one step.
+In a saga, an outbox or a transactional message, a node prepares and commits in one step.
 """
 
 from collections.abc import Sequence

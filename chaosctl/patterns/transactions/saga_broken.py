@@ -2,10 +2,10 @@
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.transactions.events import Cause
-from chaosctl.patterns.transactions.saga import Fence, Orchestrator, ResourceManager, Saga
+from chaosctl.patterns.transactions.saga import Fence, Orchestrator, Participant, Saga
 
 
-class SkipsUnansweredStep(Orchestrator):
+class NoCompensationOnTimeout(Orchestrator):
     """Does not compensate a step without a response, although the step may have happened."""
 
     violates = "eventual-atomicity"
@@ -15,7 +15,7 @@ class SkipsUnansweredStep(Orchestrator):
         await super().decide_to_compensate(gid, saga, failed_step - 1, cause)
 
 
-class ActsAfterCompensation(ResourceManager):
+class AcceptsLateStep(Participant):
     """Accepts a step after its compensation. The step is never undone."""
 
     violates = "eventual-atomicity"
@@ -24,10 +24,10 @@ class ActsAfterCompensation(ResourceManager):
         return False
 
 
-class CompensatesTwice(ResourceManager):
+class NotIdempotent(Participant):
     """Applies a compensation each time that it arrives."""
 
-    violates = "single-effect"
+    violates = "idempotency"
 
     def needs_undo(self, fence: Fence | None) -> bool:
         """Return True also for a compensated step."""
@@ -44,8 +44,8 @@ class BeginsInMemory(Orchestrator):
 
 
 BROKEN: dict[str, type[Role]] = {
-    "spares-the-unanswered": SkipsUnansweredStep,
-    "no-suspension": ActsAfterCompensation,
-    "no-idempotence": CompensatesTwice,
+    "no-compensation-on-timeout": NoCompensationOnTimeout,
+    "accepts-late-step": AcceptsLateStep,
+    "not-idempotent": NotIdempotent,
     "unlogged-begin": BeginsInMemory,
 }

@@ -1,25 +1,25 @@
 """Broken variants: common bugs in Try, Confirm, Cancel; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.transactions.tcc import Cancel, Fence, Phase, ResourceManager, TransactionManager
+from chaosctl.patterns.transactions.tcc import Cancel, Coordinator, Fence, Participant, Phase
 
 FENCE_LIFETIME_S = 0.02
 """Seata keeps its fences for days, but the effect is the same: a message can always come later than that."""
 
 
-class TriesAfterCancel(ResourceManager):
+class AcceptsLateTry(Participant):
     """Accepts a Try after its Cancel. The reservation is never released."""
 
-    violates = "nothing-in-doubt"
+    violates = "no-in-doubt-transactions"
 
     def is_suspended(self, fence: Fence | None) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
-class ForgetsFences(ResourceManager):
+class ForgetsFences(Participant):
     """Purges its fence records of old Cancels, as Seata does. A very late Try reserves money forever."""
 
-    violates = "nothing-in-doubt"
+    violates = "no-in-doubt-transactions"
 
     async def on_cancel(self, cancel: Cancel) -> None:
         """Cancel, and delete the fence soon after."""
@@ -33,16 +33,16 @@ class ForgetsFences(ResourceManager):
         self.spawn(forget_fence)
 
 
-class ConfirmsTwice(ResourceManager):
+class NotIdempotent(Participant):
     """Applies a Confirm each time that it arrives."""
 
-    violates = "single-effect"
+    violates = "idempotency"
 
     def is_confirmed(self, fence: Fence | None) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
-class DecidesInMemory(TransactionManager):
+class DecidesInMemory(Coordinator):
     """Confirms before the decision is on disk. After a crash, it cancels at the other participants."""
 
     violates = "atomic-commit"
@@ -53,8 +53,8 @@ class DecidesInMemory(TransactionManager):
 
 
 BROKEN: dict[str, type[Role]] = {
-    "no-suspension": TriesAfterCancel,
+    "accepts-late-try": AcceptsLateTry,
     "forgets-fences": ForgetsFences,
-    "no-idempotence": ConfirmsTwice,
+    "not-idempotent": NotIdempotent,
     "unlogged-decision": DecidesInMemory,
 }

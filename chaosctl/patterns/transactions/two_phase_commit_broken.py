@@ -33,21 +33,21 @@ class PresumesCommit(TransactionManager):
         return Outcome.COMMIT
 
 
-class CommitsAlone(ResourceManager):
+class HeuristicCommit(ResourceManager):
     """Commits on its own if the decision takes too long: a heuristic decision."""
 
     violates = "atomic-commit"
 
     async def resolve(self, gid: str) -> None:
         """Wait for a while, then commit."""
-        await self.sleep(self.options.retry)
+        await self.sleep(self.options.retry_interval)
         await self.carry_out(gid, Outcome.COMMIT)
 
 
 class NeverAsks(ResourceManager):
     """Waits for the decision and never asks for it. If the manager crashes, rows stay locked."""
 
-    violates = "nothing-in-doubt"
+    violates = "no-in-doubt-transactions"
 
     async def inquire(self, gid: str, backoff: Backoff) -> None:  # noqa: ARG002 (the bug)
         """Only wait."""
@@ -57,6 +57,6 @@ class NeverAsks(ResourceManager):
 BROKEN: dict[str, type[Role]] = {
     "log-after-send": LogsAfterSending,
     "presume-commit": PresumesCommit,
-    "heur-commit": CommitsAlone,
+    "heuristic-commit": HeuristicCommit,
     "no-retry": NeverAsks,
 }

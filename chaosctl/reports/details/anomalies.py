@@ -9,7 +9,7 @@ count is also reported if no check forbids the anomaly, or if the file accepts i
     linearizable failed, 12 reads were stale    "12 of 90 reads stale"
     linearizable failed, no read was stale      "at least 1 response impossible in any order of the operations"
     convergence failed, 12 reads were stale     "1 of 5 keys still divergent across replicas", then the stale reads
-    one-vote-a-term failed, and nothing else    "a protocol invariant was violated, but the data is intact"
+    one-vote-per-term failed, and nothing else    "a protocol invariant was violated, but the data is intact"
 """
 
 from collections.abc import Sequence

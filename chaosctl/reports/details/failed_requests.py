@@ -135,9 +135,9 @@ def _quote(reason: FailureReason) -> str:
 
 
 def _time(reason: FailureReason) -> str:
-    """Return the timeout that ended a wait, such as "`retry`, 100 ms (default)".
+    """Return the timeout that ended a wait, such as "`retry_interval`, 100 ms (default)".
 
-    If the wait was not as long as the option says, the text begins with its length, as in "twice `retry`, 100 ms".
+    If the wait was not as long as the option says, the text begins with its length: "twice `retry_interval`, 100 ms".
     """
     waited_s = reason.seconds or 0.0
     value_s = waited_s if reason.option_seconds is None else reason.option_seconds

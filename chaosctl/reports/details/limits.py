@@ -82,7 +82,9 @@ def largest_gaps(recording: Recording) -> str:
 def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
     """Return the default checks that do not fit this run, each with the reason, by their title in a report."""
     why = 'they need terms: if the leader reports its term, add answer = "term" to `leader`'
-    without_terms = {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "terms-grow"), why)
+    without_terms = (
+        {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "monotonic-terms"), why)
+    )
     skipped = skipped_checks(recording)
     skipped.pop(DURABILITY, None)  # The row about consistency says that.
     return {"Not checked": without_terms, "Not applicable": skipped}

@@ -17,7 +17,7 @@ CLIENT_METRICS = (
     "latency-p95",
     "throughput",
     "downtime",
-    "recovery-time",
+    "recovery-after-fault",
     "lost-writes",
     "stale-reads",
     "convergence-time",
@@ -26,8 +26,8 @@ CLIENT_METRICS = (
 
 INTERNAL_METRICS = (
     "conflicting-writes",
-    "damaging-writes",
-    "tasks-repeated",
+    "unfenced-writes",
+    "duplicate-executions",
     "in-doubt-time",
     "failover-time",
     "messages-per-operation",

@@ -67,8 +67,8 @@ WORDINGS = {
     "latency-p99": _Wording("had a p99 latency of {}", "of {}"),
     "downtime": _Wording("was down for {}", "for {}"),
     "failover-time": _Wording("needed {} for the failover", "{}"),
-    "detect-time": _Wording("suspected its leader after {}", "after {}"),
-    "recovery-time": _Wording("recovered in {}", "in {}"),
+    "detection-time": _Wording("suspected its leader after {}", "after {}"),
+    "recovery-after-fault": _Wording("recovered in {}", "in {}"),
     "convergence-time": _Wording("took {} to make its slowest write visible everywhere", "{}"),
     "in-doubt-time": _Wording("left a participant in doubt for {}", "for {}"),
     "dual-leader-time": _Wording("had several leaders for {}", "for {}"),
@@ -76,10 +76,10 @@ WORDINGS = {
     "conflicting-writes": _Wording("acknowledged {} conflicting write{s}", "{}"),
     "stale-reads": _Wording("returned stale data in {} of its reads", "in {}"),
     "abort-rate": _Wording("aborted {} of its transactions", "{}"),
-    "elections": _Wording("had {} successful election{s}", "{}"),
+    "leader-changes": _Wording("had {} successful election{s}", "{}"),
     "tasks-recovered": _Wording("had to recover {} task{s} from its workers", "{}"),
     "messages-per-operation": _Wording("sent {} message{s} per operation", "{}"),
-    "syncs-per-operation": _Wording("needed {} fsync{s} per operation", "{}"),
+    "fsyncs-per-operation": _Wording("needed {} fsync{s} per operation", "{}"),
     "messages-per-election": _Wording("sent {} message{s} per election", "{}"),
 }
 """A metric that is not listed here appears by its name."""

@@ -1,7 +1,8 @@
 """The sentences that answer `compare --vary KEY=LOW..HIGH`: which values hold, what fails elsewhere, and how surely.
 
     All thresholds and checks pass for election_timeout_min from 180 ms to 900 ms.
-    elections fails its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms to 120 ms.
+    leader-changes fails its threshold of at most 2 in some seeds from 50 ms to 170 ms, and in most from 50 ms
+    to 120 ms.
     failover-time fails its threshold of at most 1 s from 940 ms to 2 s, in most seeds.
 
 `document["range"]["values"]` has the values that were tried, the lowest first. A value that ran points to its *column*

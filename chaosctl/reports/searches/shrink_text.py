@@ -4,7 +4,7 @@ The report of the smallest simulation follows this text, so a few lines are enou
 
     Shrunk to 1 fault and 2 operations (plus any final reads), from 39 faults and 50 operations, in 84 runs.
     This file fails until the bug is fixed, so you can keep it as a regression test:
-      chaosctl run --simulate results/tcc-no-suspension/shrink/seed-1.toml
+      chaosctl run --simulate results/tcc-accepts-late-try/shrink/seed-1.toml
 
 A real system may not repeat its result, so it has no such report. The text then gives the evidence, and says how many
 of several more runs have failed.

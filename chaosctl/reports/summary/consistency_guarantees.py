@@ -22,8 +22,8 @@ from chaosctl.support.units import END_OF_TIME
 def passes_with(promise: str, recording: Recording, verdict: VerdictDocument) -> bool:
     """Return whether nothing fails if the recording is judged with one more promise.
 
-    For example, "eventual" replaces the check "linearizable" with "eventual-reads". So "linearizable" must be the only
-    check that has not passed, and "eventual-reads" must pass on the same recording.
+    For example, "eventual" replaces the check "linearizable" with "eventual-consistency". So "linearizable" must be the
+    only check that has not passed, and "eventual-consistency" must pass on the same recording.
     """
     info = recording.info
     promises = (*info.contract.promises, promise)
@@ -46,7 +46,7 @@ def passes_with(promise: str, recording: Recording, verdict: VerdictDocument) ->
 
 def _checks_with(promises: tuple[str, ...], recording: Recording) -> set[str]:
     of_election = election_checks(promises, has_terms=recording.info.service.has_terms, awaits_failover=True)
-    of_majority = [] if "no-failover" in promises else ["majority-goes-on"]
+    of_majority = [] if "no-failover" in promises else ["majority-available"]
     return {*promised_checks(recording.info.workload, promises), *of_election, *of_majority}
 
 

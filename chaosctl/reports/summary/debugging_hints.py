@@ -35,7 +35,7 @@ MAX_LINE_CHARS = 200
 MAX_MESSAGES_PER_LINK = 10
 """More messages than this per operation and link suggest a broadcast storm."""
 
-FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
+FINAL_READ_CHECKS = ("set-full", "counter-bounds", "eventual-consistency")
 """Checks of the final reads, which can fail because the nodes had too little time to converge."""
 
 
@@ -98,8 +98,8 @@ def _last_error(run: StoredRun, node: str) -> str | None:
 def _why_final_reads_were_stale(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     """Explain why the final reads may have returned old values, if a check of them failed."""
     has_failed = any(check.result == "fail" for name, check in verdict.checks.items() if name in FINAL_READ_CHECKS)
-    # The check `counter-current` demands that every read is up to date. If it ran, waiting longer is no remedy.
-    if not has_failed or "counter-current" in verdict.checks:
+    # The check `counter-no-stale-reads` demands that every read is up to date. If it ran, waiting longer is no remedy.
+    if not has_failed or "counter-no-stale-reads" in verdict.checks:
         return
     visibility = visibility_of(run.recording)
     if not visibility.is_guess and visibility.lost - kept_somewhere(visibility.lost, visibility.reads):

@@ -38,7 +38,7 @@ MAX_VALUE_CHARS = 72
 """Applies to message bodies, event fields and operation values."""
 
 MIN_ACTOR_COLUMNS = 4
-MAX_VERDICT_COLUMNS = 120
+MAX_COMMENT_COLUMNS = 120
 
 _ENVELOPE_FIELDS = ("type", "msg_id", "in_reply_to")
 
@@ -47,7 +47,7 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
     """Yield the lines for the whole run, or for the time from `start_ns` up to but excluding `end_ns`."""
     recording = run.recording
     summary = summary_of(run)
-    yield f"# {summary.name}: {summary.tested}"
+    yield from wrap_words(f"# {summary.name}: {summary.tested}", MAX_COMMENT_COLUMNS, indent="# ")
 
     formatter = _Formatter(recording)
     rows: Iterator[Row | LogLine] = merge(rows_in_order(recording), read_node_logs(run), key=attrgetter("time"))
@@ -60,7 +60,7 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
 
     if run.verdict is not None:
         verdict = f"# {run.verdict.verdict}: {printable(run.verdict.why)}"
-        yield from wrap_words(verdict, MAX_VERDICT_COLUMNS, indent="# ")
+        yield from wrap_words(verdict, MAX_COMMENT_COLUMNS, indent="# ")
 
 
 class _TranscriptLine(NamedTuple):

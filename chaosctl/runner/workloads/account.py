@@ -40,14 +40,14 @@ READS = frozenset({"balance", "statement"})
 class AccountOptions(WorkloadOptions, frozen=True):
     """What clients do with the account. All other operations are withdrawals."""
 
-    inherited_from_pattern = set_by_pattern = ("opening",)
+    inherited_from_pattern = set_by_pattern = ("balance",)
     exclusive_shares = ("deposits", "reads")
 
     deposits: Share = 0.3
     """Fraction of deposits."""
     reads: Share = 0.1
     """Fraction of requests for the balance."""
-    opening: Amount | None = None
+    balance: Amount | None = None
     """Opening balance of your own nodes. A pattern has it in `system.options`."""
 
     def shares(self) -> dict[str, float]:
@@ -86,7 +86,7 @@ class Account(Workload):
 
     def small_script(self) -> list[Invocation]:
         """Return two withdrawals, a read and a deposit. Each withdrawal takes the whole opening balance, if known."""
-        amount = self.options.opening or MAX_AMOUNT
+        amount = self.options.balance or MAX_AMOUNT
         first, second = (Invocation("withdraw", {"number": number, "amount": amount}) for number in (1, 2))
         return self.spread(first, second, Invocation("balance"), Invocation("deposit", {"number": 3, "amount": 1}))
 

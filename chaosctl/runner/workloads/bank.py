@@ -48,8 +48,8 @@ HOT_ACCOUNTS = (0, 1)
 USUAL_BALANCE = 100
 """The opening balance that `small_script` assumes if the options have none. It is the default of the patterns."""
 
-AUDITED_ROLE = "resource-manager"
-"""The role that holds accounts. If the system does not have it, clients audit every node."""
+AUDITED_ROLES = ("participant", "resource-manager")
+"""The roles that hold accounts. If the system has none of them, clients audit every node."""
 
 
 class AuditedWorkload(Workload):
@@ -58,12 +58,17 @@ class AuditedWorkload(Workload):
     read_only = frozenset({"audit"})
 
     @property
+    def holders(self) -> tuple[str, ...]:
+        """The nodes that have one of the `AUDITED_ROLES`."""
+        return next((self.placement[role] for role in AUDITED_ROLES if role in self.placement), ())
+
+    @property
     def audited_nodes(self) -> tuple[str, ...]:
-        return self.placement.get(AUDITED_ROLE) or self.nodes
+        return self.holders or self.nodes
 
     def random_audit(self, random: Random) -> Invocation:
-        """Return an audit of a random node with the `AUDITED_ROLE`. Without that role, the client chooses the node."""
-        holders = self.placement.get(AUDITED_ROLE)
+        """Return an audit of a random one of the `holders`. If there are none, the client chooses the node."""
+        holders = self.holders
         return Invocation("audit", node=random.choice(holders) if holders else None)
 
     def with_audits(self, *transactions: Invocation) -> list[Invocation]:
@@ -120,10 +125,10 @@ class Bank(AuditedWorkload):
     settle = 1.0
 
     def __post_init__(self) -> None:
-        # The checks need the opening balances. A pattern with the AUDITED_ROLE provides them, and so does the option
-        # `balance`. Without either, clients must audit every node before the first transfer changes anything.
-        has_known_balances = AUDITED_ROLE in self.placement or self.options.balance is not None
-        self._awaiting_first_audit = set() if has_known_balances else set(self.nodes)
+        # The checks need the opening balances. Without the option `balance`, which a pattern may set,
+        # clients must audit every node before the first transfer changes anything.
+        has_known_balances = self.options.balance is not None
+        self._awaiting_first_audit = set() if has_known_balances else set(self.audited_nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if self._awaiting_first_audit:

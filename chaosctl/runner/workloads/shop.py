@@ -1,7 +1,7 @@
 """The `shop` workload: customers browse, place and track orders in a shop whose parts agree only eventually.
 
-*Storefronts* take orders, *stocks* hand out the items, and *tills* charge for them. When the load has ended, each of
-these roles returns its own list in a final read, and the checks compare the three lists.
+*Storefronts* take orders, *stocks* hand out the items, and *payment nodes* charge for them. When the load has ended,
+each of these roles returns its own list in a final read, and the checks compare the three lists.
 
     operation  value                     result
     browse     an item                   the units of that item that each stock has left
@@ -9,7 +9,7 @@ these roles returns its own list in a final read, and the checks compare the thr
     track      the number of an order    its "number" and "status"
     books      null                      a storefront's orders, each as [number, item, status]
     sales      null                      a stock's sales, each as [number, item]
-    charges    null                      the numbers of the orders that a till has charged
+    charges    null                      the numbers of the orders that a payment node has charged
 """
 
 from random import Random
@@ -31,7 +31,7 @@ from chaosctl.runner.workloads.workload import (
 TRACK_SHARE = 0.2
 """The share of operations that ask for the state of an order."""
 
-FINAL_READ_ROLES = {"books": "storefront", "sales": "stock", "charges": "till"}
+FINAL_READ_ROLES = {"books": "storefront", "sales": "stock", "charges": "payment"}
 """The final reads, each with the role that answers it."""
 
 
@@ -60,7 +60,7 @@ class ShopOptions(WorkloadOptions, frozen=True):
 class Shop(Workload):
     """Customers `browse` items, `order` one, and `track` the order.
 
-    At the end, every storefront, stock and till returns its final list.
+    At the end, every storefront, stock and payment node returns its final list.
     """
 
     Options = ShopOptions

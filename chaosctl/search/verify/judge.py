@@ -68,7 +68,7 @@ class Judge:
 
     def __init__(self, scope: BoundedSystem) -> None:
         names = checks_of_prefix(scope.plan.subject.check_names, scope.info)
-        self.checks = {name: load_check(name, pattern=scope.info.pattern) for name in names}
+        self.checks = {name: load_check(name, info=scope.info) for name in names}
         self.reads = dict.fromkeys((Timing.GLOBAL_ORDER, Timing.NODE_ORDER, Timing.NO_ORDER), Reads())
         """What the checks of each timing have read so far.
 

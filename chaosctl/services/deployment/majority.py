@@ -1,7 +1,7 @@
 """Holds a step for as long as a healthy majority has no leader, or serves nothing.
 
 A fault of a few seconds cannot tell a slow failover from none. A longer one would slow every run, so only a step that
-looks bad gets longer. This module only waits, and the check `majority-goes-on` judges what happened meanwhile.
+looks bad gets longer. This module only waits, and the check `majority-available` judges what happened meanwhile.
 """
 
 from chaosctl.analysis.facts.majorities import FAULT_ONSET_NS, ClusterState

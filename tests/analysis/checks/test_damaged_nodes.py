@@ -41,4 +41,4 @@ def test_an_unreadable_answer_is_no_refusal(error, verdict):
 @pytest.mark.parametrize(("nodes", "verdict"), [(3, "unknown"), (4, "unknown"), (5, "fail")])
 def test_a_failover_needs_an_unharmed_majority(nodes, verdict):
     run = polled(f"{STAYS_DOWN}; @1000 !n1 killed", 5000, "crash", nodes=nodes)
-    assert run.check("leader-replaced").result == verdict
+    assert run.check("failover-completes").result == verdict

@@ -47,7 +47,7 @@ def parse_store_history(text, **info):
 )
 def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, as_cache, as_eventual_store):
     assert judge_check("cache-reads", parse_store_history(text)).result == as_cache
-    assert judge_check("eventual-reads", parse_store_history(text)).result == as_eventual_store
+    assert judge_check("eventual-consistency", parse_store_history(text)).result == as_eventual_store
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_an_eventual_store_may_lose_only_the_loser_of_a_conflict(text, shares_da
         row.time += 10 * NS_PER_S * row.final  # The replicas have had time to settle.
     assert lost_writes(recording).lost_count == 1
     assert judge_check("durability", recording).result == verdict
-    assert judge_check("eventual-reads", recording).result == verdict
+    assert judge_check("eventual-consistency", recording).result == verdict
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_an_eventual_store_may_lose_only_the_loser_of_a_conflict(text, shares_da
 )
 def test_an_eventual_cache_may_both_lag_and_forget(text, verdict):
     recording = parse_store_history(text, promises=("eventual", "cache"))
-    assert judge_check("eventual-reads", recording).result == verdict
+    assert judge_check("eventual-consistency", recording).result == verdict
 
 
 def test_a_cache_that_forgets_has_lost_no_write():
@@ -101,7 +101,7 @@ def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
             run.then("add", is_answered="?" not in word, value=number, result=number)
         else:
             run.then("read", result=number)
-    assert run.check("counter-current").result == valid
+    assert run.check("counter-no-stale-reads").result == valid
 
 
 @pytest.mark.parametrize(
@@ -110,4 +110,4 @@ def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
 )
 def test_a_current_counter_counts_from_its_initial_value(initial, read, valid):
     run = RecordingBuilder(initial=initial).then("add", value=5, result=5).then("read", result=read)
-    assert run.check("counter-current").result == valid
+    assert run.check("counter-no-stale-reads").result == valid

@@ -23,9 +23,9 @@ restart_after = "100ms"
 """
 
 LONG_TIMEOUTS = {
-    "raft-election": 'heartbeat = "100ms", election_timeout_min = "2s", election_timeout_max = "4s"',
-    "bully": 'heartbeat = "500ms", suspect = "3s", answer_timeout = "1s"',
-    "primary-backup": 'heartbeat = "500ms", request_timeout = "3s"',
+    "raft-election": 'heartbeat_interval = "100ms", election_timeout_min = "2s", election_timeout_max = "4s"',
+    "bully": 'heartbeat_interval = "500ms", failure_timeout = "3s", response_timeout = "1s"',
+    "primary-backup": 'heartbeat_interval = "500ms", request_timeout = "3s"',
 }
 
 
@@ -46,5 +46,5 @@ def test_short_grace_period_does_not_fail(simulate):
 
 
 def test_a_shorter_grace_period_still_shows_lost_data(simulate):
-    run = simulate("primary-backup/acknowledges-first", overrides=['grace="10ms"'])
+    run = simulate("primary-backup/ack-before-fsync", overrides=['grace="10ms"'])
     assert run.verdict == "fail"

@@ -223,7 +223,7 @@ def test_a_missing_need_is_named(need, missing):
     assert result.why.startswith(missing)
 
 
-@pytest.mark.parametrize("check", ["durable-answers", "discarded-for-good", "refusals-justified"])
+@pytest.mark.parametrize("check", ["fsync-before-ack", "no-resurrected-versions", "no-spurious-aborts"])
 @pytest.mark.parametrize(("pattern", "verdict"), [("saga", "pass"), ("", "unknown")])
 def test_only_a_pattern_passes_because_it_reported_nothing(check, pattern, verdict):
     assert RecordingBuilder(pattern=pattern).call("transfer", 0, 9, "fail:abort").check(check).result == verdict

@@ -16,7 +16,7 @@ def withdraw(run: RunBuilder, *, at_ms: int, number: int, amount: int, place: in
 
 
 def test_account_metrics_count_acknowledged_entries():
-    run = RunBuilder(options={"opening": 100}, workload="account")
+    run = RunBuilder(options={"balance": 100}, workload="account")
     withdraw(run, at_ms=100, number=1, amount=60, place=1)
     withdraw(run, at_ms=200, number=2, amount=30, place=2)
     withdraw(run, at_ms=300, number=3, amount=50, place=2)
@@ -24,17 +24,17 @@ def test_account_metrics_count_acknowledged_entries():
 
     assert run.value("conflicting-writes") == 2  # Entries 2 and 3 have one place.
     assert run.value("lost-writes") == 1  # The statement lacks entry 2.
-    assert run.value("overdrawn") == 60 + 30 + 50 - 100
+    assert run.value("overdraft") == 60 + 30 + 50 - 100
 
 
 def test_a_run_without_an_account_has_no_such_metrics():
     run = RunBuilder()
     run.call(100, 5)
-    assert not {"conflicting-writes", "lost-writes", "overdrawn"} & set(run.metrics())
+    assert not {"conflicting-writes", "lost-writes", "overdraft"} & set(run.metrics())
 
 
 @pytest.mark.parametrize(
-    ("f", "outcome", "amount", "overdrawn"),
+    ("f", "outcome", "amount", "overdraft"),
     [
         ("deposit", "ok", 70, 0),
         ("deposit", "info", 10, 50),
@@ -42,16 +42,16 @@ def test_a_run_without_an_account_has_no_such_metrics():
         ("withdraw", "info", 10, 60),
     ],
 )
-def test_an_indeterminate_entry_never_raises_the_overdraft(f, outcome, amount, overdrawn):
-    run = RunBuilder(options={"opening": 100}, workload="account")
+def test_an_indeterminate_entry_never_raises_the_overdraft(f, outcome, amount, overdraft):
+    run = RunBuilder(options={"balance": 100}, workload="account")
     withdraw(run, at_ms=100, number=1, amount=160, place=1)
-    measured = run.call(200, 5, outcome, f=f, value={"number": 2, "amount": amount, "index": 2}).metric("overdrawn")
-    assert (measured.value, measured.samples) == (overdrawn, 2)
+    measured = run.call(200, 5, outcome, f=f, value={"number": 2, "amount": amount, "index": 2}).metric("overdraft")
+    assert (measured.value, measured.samples) == (overdraft, 2)
 
 
-@pytest.mark.parametrize(("options", "overdrawn"), [({}, None), ({"opening": 0}, 0)])
-def test_an_overdraft_needs_an_opening_balance_and_an_entry(options, overdrawn):
+@pytest.mark.parametrize(("options", "overdraft"), [({}, None), ({"balance": 0}, 0)])
+def test_an_overdraft_needs_an_opening_balance_and_an_entry(options, overdraft):
     run = RunBuilder(options=options, workload="account")
-    assert claim(run, "overdrawn") is None
+    assert claim(run, "overdraft") is None
     run.call(100, 5, f="deposit", value={"number": 1, "amount": 5, "index": 1})
-    assert claim(run, "overdrawn") == overdrawn
+    assert claim(run, "overdraft") == overdraft

@@ -17,7 +17,7 @@ def test_the_worst_node_stands_for_the_system():
     add_sample(run, 100, "n2", busy_ms=20, queue=3)
     add_sample(run, 200, "n1", busy_ms=0, queue=1)
     add_sample(run, 200, "n2", busy_ms=60, queue=2)
-    assert [claim(run, "busy-share", node=node) for node in ("", "n1", "n2")] == [0.4, 0, 0.4]
+    assert [claim(run, "utilization", node=node) for node in ("", "n1", "n2")] == [0.4, 0, 0.4]
     assert [claim(run, "queue-length", node=node) for node in ("", "n1", "n2")] == [7, 7, 3]
     assert claim(run, "overload-time") == 0
 
@@ -25,7 +25,7 @@ def test_the_worst_node_stands_for_the_system():
 @pytest.mark.parametrize(("end_ms", "expected"), [(1049, [1, 1, None, None]), (1050, [1, None, 1, None])])
 def test_a_sample_counts_in_the_phase_of_its_middle(end_ms, expected):
     run = add_sample(RunBuilder().fault(1000, 2000), end_ms)
-    assert claims_by_phase(run, "busy-share") == expected
+    assert claims_by_phase(run, "utilization") == expected
 
 
 @pytest.mark.parametrize(("is_repaired", "expected"), [(False, 0.2), (True, AtLeast(0.2))])

@@ -35,36 +35,36 @@ BELIEF = (60, "n2", "chosen_seen", [2, "n2"])
 
 
 def test_a_belief_after_a_quorum_is_not_premature():
-    assert paxos_run(*DUEL, SECOND_ACCEPTANCE, BELIEF).value("premature-beliefs") == 0
+    assert paxos_run(*DUEL, SECOND_ACCEPTANCE, BELIEF).value("premature-decisions") == 0
 
 
 def test_a_belief_before_a_quorum_is_premature():
-    assert paxos_run(*DUEL, BELIEF).value("premature-beliefs") == 1
+    assert paxos_run(*DUEL, BELIEF).value("premature-decisions") == 1
 
 
 def test_beliefs_are_not_measured_without_a_quorum_size():
-    assert paxos_run(*DUEL, BELIEF, quorum=None).metric("premature-beliefs") is None
+    assert paxos_run(*DUEL, BELIEF, quorum=None).metric("premature-decisions") is None
 
 
 def test_a_displaced_ballot_is_wasted():
-    assert paxos_run(*DUEL, SECOND_ACCEPTANCE, BELIEF).value("ballots-wasted") == 1
+    assert paxos_run(*DUEL, SECOND_ACCEPTANCE, BELIEF).value("failed-ballots") == 1
 
 
 def test_no_ballot_is_wasted_before_a_node_knows_the_decision():
-    assert paxos_run(*DUEL, SECOND_ACCEPTANCE).metric("ballots-wasted") is None
+    assert paxos_run(*DUEL, SECOND_ACCEPTANCE).metric("failed-ballots") is None
 
 
 def test_only_beliefs_that_name_a_ballot_are_samples():
     run = paxos_run(*DUEL).event(50, "n3", "learned", value="a")
-    assert claim(run, "premature-beliefs") is None
+    assert claim(run, "premature-decisions") is None
     run.event(60, "n2", "learned", ballot=[2, "n2"], value="a")
-    assert run.metric("premature-beliefs").samples == 1
+    assert run.metric("premature-decisions").samples == 1
 
 
 @pytest.mark.parametrize(("slot", "wasted"), [(0, 1), (None, 1), (1, 0)])
 def test_a_ballot_is_wasted_only_in_a_decided_slot(slot, wasted):
     run = paxos_run(BELIEF).event(70, "n1", "promised", slot=slot, ballot=[3, "n1"])
-    assert claim(run, "ballots-wasted") == wasted
+    assert claim(run, "failed-ballots") == wasted
 
 
 @pytest.mark.parametrize(

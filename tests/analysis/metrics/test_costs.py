@@ -28,7 +28,7 @@ def test_only_messages_between_nodes_during_the_workload_count():
 
 def test_unobservable_costs_have_no_value():
     run = RunBuilder(pattern="", subject_kind="service", sees_disks=False).call(0, 1).message(0, "c1", "n1")
-    assert values_by_phase(run, "messages-per-operation") == values_by_phase(run, "syncs-per-operation") == {}
+    assert values_by_phase(run, "messages-per-operation") == values_by_phase(run, "fsyncs-per-operation") == {}
 
 
 def test_syncs_count_in_their_phase():
@@ -38,7 +38,7 @@ def test_syncs_count_in_their_phase():
     for at_ms in (5, 1200, 1300, 1400):
         run.event(at_ms, "n1", "synced", role="runner", writes=1)
 
-    assert values_by_phase(run, "syncs-per-operation") == {"all": 4 / 3, "before": 1, "faults": 3, "after": 0}
+    assert values_by_phase(run, "fsyncs-per-operation") == {"all": 4 / 3, "before": 1, "faults": 3, "after": 0}
 
 
 @pytest.mark.parametrize(("sees_disks", "syncs"), [(True, 0), (False, 2)])
@@ -46,7 +46,7 @@ def test_syncs_are_measured_if_they_are_visible_or_reported(sees_disks, syncs):
     run = RunBuilder(sees_disks=sees_disks).call(0, 10)
     for at_ms in range(syncs):
         run.event(at_ms, "n1", "synced", role="runner")
-    assert claim(run, "syncs-per-operation") == syncs
+    assert claim(run, "fsyncs-per-operation") == syncs
 
 
 def test_messages_are_not_measured_without_a_log():

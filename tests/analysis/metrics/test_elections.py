@@ -19,18 +19,18 @@ def test_two_leaders_overlap_until_the_old_one_steps_down():
 
 def test_crash_ends_a_term_and_late_events_start_none():
     run = with_crash(with_leaders()).event(CRASH_MS, "n1", "became_leader", term=5)
-    assert run.value("elections") == 0
+    assert run.value("leader-changes") == 0
 
 
 def test_elections_are_counted_per_phase():
     run = with_leaders(Election(1500, "n2", term=2)).fault(1000, 2000, targets=["n3"])
-    values = run.metrics()["elections"].values
+    values = run.metrics()["leader-changes"].values
     assert {metric.phase: metric.value for metric in values} == {"all": 1, "before": 0, "faults": 1, "after": 0}
 
 
 def test_a_pattern_without_a_leader_has_no_metrics_of_leaders():
     metrics = with_leaders(leader_event=None).metrics()
-    assert not {"elections", "dual-leader-time", "failover-time"} & set(metrics)
+    assert not {"leader-changes", "dual-leader-time", "failover-time"} & set(metrics)
 
 
 def test_messages_per_election_counts_the_declared_types():
@@ -98,17 +98,17 @@ def test_stale_writes_count_as_damaging_or_fenced():
     run = RunBuilder().event(5, "n3", "fenced", token=1)
     for position, token in enumerate([1, 2, 1, 1, 2]):
         run.event(10 + position, "n3", "written", position=position, token=token)
-    assert [run.value(name) for name in ("damaging-writes", "fenced-writes")] == [2, 1]
+    assert [run.value(name) for name in ("unfenced-writes", "fenced-writes")] == [2, 1]
 
 
 def test_the_order_of_the_resource_decides_which_write_is_damaging():
     run = RunBuilder().event(10, "n2", "written", position=1, token=1).event(11, "n1", "written", position=0, token=0)
-    assert claim(run, "damaging-writes") == 0
+    assert claim(run, "unfenced-writes") == 0
 
 
 @pytest.mark.parametrize(("at_ms", "count"), [(-1, 0), (0, 1), (END_MS - 1, 1), (END_MS, 0)])
 def test_elections_count_from_time_0_until_the_grace_period_ends(at_ms, count):
-    measured = with_leaders(Election(at_ms, "n2", term=2)).metric("elections")
+    measured = with_leaders(Election(at_ms, "n2", term=2)).metric("leader-changes")
     assert (measured.value, measured.samples) == (count, 1)
 
 

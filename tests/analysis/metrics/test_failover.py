@@ -42,7 +42,7 @@ def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
         .fault(1000, 1050, "pause", targets=["n1"])
     )
     run.fault(5000, 6000, "loss")
-    assert run.metric("failover-time") is run.metric("detect-time") is None
+    assert run.metric("failover-time") is run.metric("detection-time") is None
 
 
 @pytest.mark.parametrize(
@@ -62,19 +62,19 @@ def test_a_fault_that_has_ended_explains_no_election_after_the_next_fault():
 
 def test_a_fault_that_the_leader_survives_can_be_detected():
     run = with_leaders().fault(1000, 2000, "pause", targets=["n1"]).event(1400, "n2", "suspected", of="n1")
-    assert (run.value("detect-time"), run.value("failover-time")) == (0.4, None)
+    assert (run.value("detection-time"), run.value("failover-time")) == (0.4, None)
 
 
 def test_a_node_can_detect_a_crash_once_its_partition_has_healed():
     run = with_leaders(SECOND_LEADER).fault(500, CRASH_MS + 200, "partition", groups=[["n1", "n3"], ["n2"]])
     run.event(CRASH_MS + 100, "n2", "became_candidate").event(CRASH_MS + 200, "n2", "became_candidate")
-    assert with_crash(run).value("detect-time") == 0.2
+    assert with_crash(run).value("detection-time") == 0.2
 
 
 def test_nodes_that_report_no_reaction_have_no_detection_time():
-    assert with_crash(with_leaders()).metric("detect-time") is None
+    assert with_crash(with_leaders()).metric("detection-time") is None
     promoted = with_leaders(SECOND_LEADER).event(5000, "n3", "became_candidate")
-    assert with_crash(promoted).metric("detect-time") is None
+    assert with_crash(promoted).metric("detection-time") is None
 
 
 @pytest.mark.parametrize(("elected_ms", "expected"), [(5300, (0.3, False)), (7000, (1, True))])
@@ -111,13 +111,13 @@ def test_an_alarm_counts_for_the_fault_that_can_have_caused_it(alarms_ms, expect
         run.fault(start_ms, end_ms, kind, targets=["n1"])
     for at_ms in alarms_ms:
         run.event(at_ms, "n2", "election_started")
-    assert reactions(run, "detect-time") == expected
+    assert reactions(run, "detection-time") == expected
 
 
 def test_an_alarm_counts_for_the_later_of_two_faults_that_the_leader_survives():
     run = with_leaders().event(2200, "n2", "suspected", of="n1")
     run.fault(1000, 3000, "delay", targets=["n1"]).fault(2000, 3000, "loss", targets=["n1"])
-    assert reactions(run, "detect-time") == [("loss", 0.2)]
+    assert reactions(run, "detection-time") == [("loss", 0.2)]
 
 
 @pytest.mark.parametrize(
@@ -126,10 +126,10 @@ def test_an_alarm_counts_for_the_later_of_two_faults_that_the_leader_survives():
 def test_only_a_node_that_was_separated_before_the_fault_cannot_detect_it(partition_ms, node, seconds):
     run = with_leaders(SECOND_LEADER).fault(partition_ms, 5000, "partition", cuts=[["n1", "n3"], ["n2", "n3"]])
     run.event(1100, node, "election_started").event(1300, "n2", "election_started")
-    assert claim(with_crash(run), "detect-time") == seconds
+    assert claim(with_crash(run), "detection-time") == seconds
 
 
-@pytest.mark.parametrize("name", ["detect-time", "failover-time"])
+@pytest.mark.parametrize("name", ["detection-time", "failover-time"])
 def test_a_crash_without_any_reaction_gives_a_lower_bound(name):
     measured = with_crash(with_leaders().event(-60, "n1", "election_started")).metric(name)
     assert claim_of(measured) == AtLeast(9)

@@ -38,23 +38,23 @@ def test_suspecting_a_crashed_node_is_no_mistake():
     )
     assert run.value("mistake-rate") == 0
     assert run.value("query-accuracy") == pytest.approx(1 - 0.1 / 5)  # Wrong for 0.1 s of the 5 s in which n2 ran.
-    assert run.value("detect-time") == pytest.approx(0.3)
+    assert run.value("detection-time") == pytest.approx(0.3)
 
 
 def test_crash_of_a_suspected_node_is_detected_immediately():
     run = monitored_run((1000, "n1", "suspected"), (1400, "n2", "killed"))
     assert run.value("query-accuracy") == pytest.approx(1 - 0.4 / 1.4)
-    assert run.value("detect-time") == 0
+    assert run.value("detection-time") == 0
 
 
 def test_a_node_that_stays_down_unsuspected_gives_a_lower_bound():
-    detection = monitored_run((2000, "n2", "killed")).metric("detect-time")
+    detection = monitored_run((2000, "n2", "killed")).metric("detection-time")
     assert (detection.value, detection.is_lower_bound) == (8, True)
 
 
 def test_unnoticed_crash_is_no_sample():
     run = monitored_run((2000, "n2", "killed"), (2050, "n2", "started"), (2060, "n2", "ready"))
-    assert "detect-time" not in run.metrics()
+    assert "detection-time" not in run.metrics()
 
 
 def crash(from_ms, to_ms, node="n2"):
@@ -77,14 +77,14 @@ def suspicion(from_ms, to_ms):
 )
 def test_a_crash_is_detected_by_the_suspicion_that_lasts_until_the_restart(events, expected):
     run = monitored_run(*sorted(crash(1000, 2000) + events, key=itemgetter(0)))
-    assert claim(run, "detect-time") == expected
+    assert claim(run, "detection-time") == expected
 
 
 @pytest.mark.parametrize(("down_ms", "expected", "mean_s"), [(400, 0.4, 0.3), (600, AtLeast(0.6), 0.4)])
 def test_an_unnoticed_crash_counts_if_it_outlasted_every_detection(down_ms, expected, mean_s):
     events = crash(1000, 2000) + suspicion(1200, 2000) + crash(3000, 4000) + suspicion(3400, 4000)
     run = monitored_run(*sorted(events, key=itemgetter(0)), *crash(5000, 5000 + down_ms))
-    measured = run.metric("detect-time")
+    measured = run.metric("detection-time")
     assert (claim_of(measured), measured.extra["mean_s"]) == (expected, pytest.approx(mean_s))
 
 

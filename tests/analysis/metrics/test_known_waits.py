@@ -92,7 +92,7 @@ def stop_leader(run: RunBuilder, failover: Failover, leader: str, random: Random
         run.fault(second_ms, REPAIR_MS, "pause", targets=[leader], is_cut_short=True)
 
 
-@pytest.mark.parametrize(("name", "field"), [("failover-time", "failover_ms"), ("detect-time", "detect_ms")])
+@pytest.mark.parametrize(("name", "field"), [("failover-time", "failover_ms"), ("detection-time", "detect_ms")])
 @given(random=RANDOMS)
 def test_each_failover_is_timed_from_the_fault_that_stopped_the_leader(name, field, random):
     failovers = draw_failovers(random)
@@ -136,7 +136,7 @@ def test_a_crash_is_detected_when_the_last_monitor_suspects_it_for_good(random):
             events += [(crash_ms + truth_ms, monitor, "suspected"), (restart_ms + 30, monitor, "trusted")]
     run = RunBuilder(placement={"monitor": ("n1", "n3"), "watched": ("n2",)}).with_monitoring(*events)
 
-    measured = measure(run, "detect-time").find("detect-time")
+    measured = measure(run, "detection-time").find("detection-time")
     seen_ms = [min(truth_ms, restart_ms - crash_ms) for truth_ms in truths_ms.values()]
     assert_time(measured, max(seen_ms), is_lower_bound=inf in truths_ms.values())
     assert measured.extra["mean_s"] == pytest.approx(sum(seen_ms) / 2000)

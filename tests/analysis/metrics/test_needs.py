@@ -23,10 +23,10 @@ def load_with_threshold(metric, text):
     [
         ("failover-time", RAFT + CRASH, RAFT, "there are no faults"),
         ("leader-convergence-time", RAFT + CRASH + PARTITION, RAFT + CRASH, "there is no partition"),
-        ("elections", RAFT, SINGLE, "reports no leader"),
+        ("leader-changes", RAFT, SINGLE, "reports no leader"),
         ("messages-per-election", 'system.pattern = "raft-election"', SINGLE, "declares no election messages"),
         ("siblings", RAFT, 'system.pattern = "raft-election"', "this system does not report it"),
-        ("detect-time", 'system.pattern = "failure-detector"\n' + CRASH, SINGLE + CRASH, "does not report it"),
+        ("detection-time", 'system.pattern = "failure-detector"\n' + CRASH, SINGLE + CRASH, "does not report it"),
     ],
 )
 def test_a_threshold_is_rejected_with_what_the_experiment_lacks(metric, suitable, unsuitable, reason):

@@ -22,7 +22,7 @@ RUNS = [
     pytest.param("single", CRASH, JITTER, id="jitter"),
     pytest.param("raft", FAILOVER, "", id="startup-and-failover"),
     pytest.param("quorum-register", f"{PAUSE}, {LATE_RESPONSES}", "", id="late-responses"),
-    pytest.param("message-transaction", CRASH, "", id="rare-kind"),
+    pytest.param("transactional-message", CRASH, "", id="rare-kind"),
     pytest.param("primary-backup", CRASH, "", id="redirects"),
 ]
 SEEDS = [pytest.param([1], marks=pytest.mark.thorough), pytest.param(range(2, 12), marks=pytest.mark.conformance)]

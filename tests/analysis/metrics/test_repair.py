@@ -9,7 +9,7 @@ name = "nobody-switches"
 duration = "2s"
 grace = "1s"
 seed = 3
-system = {{ pattern = "leader-workers", nodes = 5, options = {{ standby = "cold", switch = "manual" }} }}
+system = {{ pattern = "leader-workers", nodes = 5, options = {{ standby = "cold", failover = "manual" }} }}
 workload = {{ rate = 50 }}
 faults = [{{ target = "leader", at = "1s", {fault} }}]
 expect.thresholds = [
@@ -43,7 +43,7 @@ def test_times_that_start_at_the_repair_are_exact(simulate):
     metrics = simulate(NOBODY_SWITCHES.format(fault='kind = "crash"', most="1s")).finished.metrics
     assert metrics.find("downtime", phase="faults").is_lower_bound
     assert not metrics.find("downtime", phase="after").is_lower_bound
-    assert not metrics.find("recovery-time").is_lower_bound
+    assert not metrics.find("recovery-after-fault").is_lower_bound
 
 
 SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
@@ -61,7 +61,7 @@ SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
         ("latency-max", 'pattern = "single"', 'kind = "pause", target = "n1"'),
         (
             "dual-leader-time",
-            'pattern = "split-brain", nodes = 3, options.rule = "none"',
+            'pattern = "split-brain", nodes = 3, options.quorum = "none"',
             'kind = "partition", groups = [["leader"], ["rest"]]',
         ),
     ],
@@ -90,7 +90,7 @@ def test_failover_without_our_help_is_exact(simulate):
         workload = { rate = 50 }
         faults = [{ kind = "crash", target = "leader", at = "1s" }]
     """)
-    for metric in ("detect-time", "failover-time"):
+    for metric in ("detection-time", "failover-time"):
         assert not run.finished.metrics.find(metric).is_lower_bound
 
 

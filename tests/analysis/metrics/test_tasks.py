@@ -11,7 +11,7 @@ def test_only_repeated_runs_of_a_task_count():
     run = RunBuilder().fault(1000, 2000)
     for at_ms, task in ((100, 1), (200, 2), (1100, 1), (1200, 1), (2500, 2)):
         run.event(at_ms, "n3", "started", epoch=1, task=task)
-    repeats = {phase: run.value("tasks-repeated", phase=phase) for phase in ("all", "before", "faults", "after")}
+    repeats = {phase: run.value("duplicate-executions", phase=phase) for phase in ("all", "before", "faults", "after")}
     assert repeats == {"all": 3, "before": 0, "faults": 2, "after": 1}
 
 

@@ -48,7 +48,7 @@ def test_redeliveries_duplicates_and_dead_letters_are_counted():
     run.event(120, "n1", "redelivered", message="g", nth=1).event(130, "n2", "absorbed", gid="g")
     run.event(140, "n1", "redelivered", message="g", nth=2).event(150, "n1", "dead_lettered", message="g")
     run.event(160, "n1", "message_stored", message="h").event(170, "n1", "message_done", message="h")
-    names = ("redeliveries", "duplicates-absorbed", "dead-letters")
+    names = ("redeliveries", "deduplicated-messages", "dead-letters")
     assert [run.value(name) for name in names] == [2, 1, 1]
 
 

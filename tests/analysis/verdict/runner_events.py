@@ -15,10 +15,15 @@ def runner_event(name: str, at_ms: float = 0, node: str = "runner", **fields) ->
 
 
 def machine_busy(*delays_ms: tuple[float, float], allowed_ms: float = 20, **fields) -> str:
-    """Report delays of n2, each as its start and length, in a system whose option `heartbeat` allows `allowed_ms`."""
+    """Report delays of n2, each as its start and length, in a system whose `heartbeat_interval` allows `allowed_ms`."""
     delays = [(round(start_ms * MS), round(length_ms * MS)) for start_ms, length_ms in delays_ms]
     longest_ns = max(length_ns for _, length_ns in delays)
-    defaults = {"process": "n2", "delay_ns": longest_ns, "timeout_ns": allowed_ms * MS, "timeout_key": "heartbeat"}
+    defaults = {
+        "process": "n2",
+        "delay_ns": longest_ns,
+        "timeout_ns": allowed_ms * MS,
+        "timeout_key": "heartbeat_interval",
+    }
     return runner_event("machine_busy", delays=delays, **(defaults | fields))
 
 

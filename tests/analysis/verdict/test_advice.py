@@ -81,18 +81,18 @@ PROVOCATIONS = {
     "fault during start-up": (RAFT, "duration=300ms", "workload.rate=100", with_faults(CRASH | {"at": "30ms"})),
     "short settle": ("eventual/partition", "settle=1ms", "grace=1ms", "duration=1200ms", ACCEPTS_CONFLICTS),
     "lossy network": (experiment_with("outbox"), "duration=150ms", "grace=100ms", "seed=1", *LOSSY),
-    "check that does not fit": (STORE, 'expect.checks=["soft-state-bounded"]'),
+    "check that does not fit": (STORE, 'expect.checks=["bounded-staleness"]'),
     "late trigger": (BANK, with_faults(CRASH | {"when": {"message": "commit", "nth": 900}, "restart_after": "50ms"})),
     "rare loss": (STORE, with_faults(LOSS | {"probability": 1e-9})),
-    "slow worker": (WORKERS, "system.options.work=20ms", "workload.rate=150"),
+    "slow worker": (WORKERS, "system.options.task_time=20ms", "workload.rate=150"),
     "slow worker before a fault": (
         WORKERS,
         "duration=4s",
-        "system.options.work=20ms",
+        "system.options.task_time=20ms",
         "workload.rate=100",
         with_faults(CRASH | {"at": "3s"}),
     ),
-    "default rate too high": (WORKERS, "system.options.work=30ms", "workload={}"),
+    "default rate too high": (WORKERS, "system.options.task_time=30ms", "workload={}"),
     "slow processor": (STORE, "cpu.message=20ms", "duration=3s"),
     "target is down": (
         STORE,
@@ -161,7 +161,7 @@ LOST_CONFIRMATION = {"kind": "loss", "at": "601ms", "match": {"message": "delive
     ids=str,
 )
 def test_following_advice_uncovers_a_planted_bug(simulate, obstacle):
-    planted = ("system.broken=no-dedup", with_faults(LOST_CONFIRMATION))
+    planted = ("system.broken=not-idempotent", with_faults(LOST_CONFIRMATION))
     assert run_after_advice(simulate, experiment_with("outbox"), *planted, *obstacle).verdict == "fail"
 
 

@@ -62,7 +62,7 @@ def test_the_fault_before_the_first_repeated_delivery_is_blamed():
     for at_ms, message in [(300, 1), (400, 2), (3700, 2), (5700, 2), (5800, 1)]:
         run.call(at_ms, 5, f="dequeue", value=message)
 
-    why = judge_check("single-delivery", end_steps(run).recording).why
+    why = judge_check("at-most-once", end_steps(run).recording).why
     assert why == "2 was dequeued 3 times. The anomaly appeared after crash."
 
 
@@ -74,7 +74,7 @@ def test_a_counter_does_not_show_which_writes_it_lacks():
     run.call(END_MS + 60_000, 5, f="read", value=5, final=True)
     end_steps(run)
 
-    result = judge_check("counter-sums", run.recording)
+    result = judge_check("counter-bounds", run.recording)
     assert result.result == "fail"
     assert "after pause" not in result.why
     lost = [run.metric("lost-writes", phase=phase) for phase in ("all", "before", "after")]

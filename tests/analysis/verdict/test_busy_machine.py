@@ -44,7 +44,7 @@ def test_a_run_is_disturbed_only_beyond_what_its_timeouts_allow(event, is_distur
     [
         (machine_busy((0, 20)), "n2 waited 20 ms, which can change"),
         (machine_busy((0, 200), timeout_key=None), "n2 waited 200 ms, which can change"),
-        (machine_busy((0, 21), process="runner"), "chaosctl waited 21 ms, but heartbeat allows only 20 ms"),
+        (machine_busy((0, 21), process="runner"), "chaosctl waited 21 ms, but heartbeat_interval allows only 20 ms"),
         (machine_busy((0, 20), is_own_load=True), "nodes and load: n2 waited 20 ms"),
         (machine_busy((0, 20), is_own_load=True), "Use fewer nodes"),
         (messages_late(2), "each message by 2.0 ms"),

@@ -105,13 +105,13 @@ def test_an_optional_check_runs_only_if_the_recording_meets_its_needs(events, na
 
 
 def test_an_unfinished_run_is_checked_for_safety_and_exits_only():
-    names = [SAFETY, "leases-disjoint", "leader-in-the-end"]
+    names = [SAFETY, "no-overlapping-leases", "eventual-leader"]
     assert checking.checks_of_prefix(names, make_run_info()) == [SAFETY, "no-exceptions"]
 
 
 def test_the_end_state_is_what_nodes_achieve_without_probes_or_final_reads():
-    names = [SAFETY, "progress", "no-exceptions", "conservation", "leader-in-the-end"]
-    assert list(checking.end_state_checks(names)) == ["leader-in-the-end"]
+    names = [SAFETY, "progress", "no-exceptions", "conservation", "eventual-leader"]
+    assert list(checking.end_state_checks(names)) == ["eventual-leader"]
 
 
 def test_a_violation_is_more_severe_than_anything_overdue_or_untested():

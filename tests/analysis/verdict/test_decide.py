@@ -8,7 +8,7 @@ from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.judging import SAFETY, verdict_of
 from tests.analysis.verdict.runner_events import GROWING_QUEUE, machine_busy
 
-ONE_VOTE = "one-vote-a-term"
+ONE_VOTE = "one-vote-per-term"
 VOTE = "n1 voted term=1 candidate=n1;"
 ONE_LEADER = "n1 became_leader term=1;"
 TWO_LEADERS = ONE_LEADER + "n2 became_leader term=1;"
@@ -16,8 +16,8 @@ TWO_LEADERS = ONE_LEADER + "n2 became_leader term=1;"
 
 def with_elections(run, count, checks=(SAFETY,), **expect):
     """Judge a run that had `count` elections, of which a threshold allows one."""
-    metrics = {"elections": MeasuredMetric(unit="", values=[MeasuredValue(count, samples=1)])}
-    thresholds = [Threshold(metric="elections", max=1)]
+    metrics = {"leader-changes": MeasuredMetric(unit="", values=[MeasuredValue(count, samples=1)])}
+    thresholds = [Threshold(metric="leader-changes", max=1)]
     return verdict_of(run.calls(1), ExpectTable(thresholds=thresholds, **expect), checks=checks, metrics=metrics)
 
 

@@ -112,7 +112,7 @@ def test_a_run_without_writes_does_not_claim_that_none_was_lost():
 @pytest.mark.parametrize("kind", ["set", "counter"])
 def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides(kind):
     faults = '{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }'
-    system = f"{EVENTUAL}, options = {{ gossip = '500ms', handoff = false, read_repair = false }}"
+    system = f"{EVENTUAL}, options = {{ gossip_interval = '500ms', handoff = false, read_repair = false }}"
     file = write_file(system, faults, f'kind = "{kind}"')
     hasty = chaosctl.run(file, simulate=True, seed=1, overrides={"grace": "0s", "settle": "0s"})
     assert hasty.checks["durability"].result == hasty.verdict == "unknown"
@@ -230,7 +230,7 @@ STORES = [
     (EVENTUAL, 'kind = "counter"'),
     ('pattern = "quorum-register", options = { r = 1, w = 1 }', ""),
     ('pattern = "raft"', "options.reads = 0.05"),
-    ('pattern = "split-brain", options = { rule = "none" }', ""),
+    ('pattern = "split-brain", options = { quorum = "none" }', ""),
     ('pattern = "orders"', ""),
     ('pattern = "leader-workers"', ""),
 ]

@@ -94,7 +94,7 @@ def test_a_node_that_is_down_gets_time_to_restart_and_to_catch_up(needs, grace_s
     assert decided(RecordingBuilder("!n1 killed"), needs=needs).more_time_s == {"grace": grace_s}
 
 
-@pytest.mark.parametrize(("short_timeouts", "verdict"), [((), "fail"), (("heartbeat",), "unknown")])
+@pytest.mark.parametrize(("short_timeouts", "verdict"), [((), "fail"), (("heartbeat_interval",), "unknown")])
 def test_timeouts_that_are_too_short_explain_missing_progress(short_timeouts, verdict):
     assert decided(RecordingBuilder(short_timeouts=short_timeouts, timeout_advice="Raise it.")).result == verdict
 

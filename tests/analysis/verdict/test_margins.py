@@ -35,7 +35,7 @@ def exactly(expected):
         (DELAY, "stale-reads", 1, (29 / 32, 1)),
         (DELAY, "throughput", 29, (29 * 31 / 32, 32)),
         (DELAY, "operations", 10, (10 - 32 * 3 / 29, 10 + 32 * 3 / 29)),
-        (DELAY, "elections", 31, (0, 32 + 1)),
+        (DELAY, "leader-changes", 31, (0, 32 + 1)),
         (DELAY, "downtime", 2, (1.25, 2.25)),
         # Even a short delay may have changed one whole sample.
         (machine_busy((1000, 30)), "availability", 16 / 32, (15 / 32, 17 / 32)),

@@ -20,8 +20,8 @@ ONE_LEADER = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted te
 TWO_LEADERS = "n1 became_leader term=1; n2 became_leader term=1; n1 voted term=1 candidate=n1"
 NO_LEADER = "n1 voted term=1 candidate=n1"
 
-ONE_VOTE = "one-vote-a-term"
-QUORUM = "quorum-backed"
+ONE_VOTE = "one-vote-per-term"
+QUORUM = "elected-by-quorum"
 
 EXIT_CODES = {"pass": 0, "fail": 1, "unknown": 4}
 """Of a run that is expected to pass. In general, 0 means as expected, 1 not as expected, and 4 undecided."""
@@ -61,7 +61,7 @@ def test_exit_code_compares_the_verdict_with_the_expectation(events, expected, v
 def test_fail_outranks_unknown():
     run = RecordingBuilder(TWO_LEADERS).fault(from_ms=1000, to_ms=2000, touched=0)
     expect = ExpectTable(verdict="fail", violates=[SAFETY])
-    result = verdict_of(run, expect, checks=[SAFETY, "one-effective-leader"])
+    result = verdict_of(run, expect, checks=[SAFETY, "fencing"])
     assert (result.verdict, result.exit_code) == ("fail", 0)
     assert len(result.reasons) == 2  # No operation was sent, and the fault had no effect.
 
@@ -78,7 +78,7 @@ def test_an_expected_failure_names_the_expected_check_first():
     result = verdict_of(_served_run(TWO_LEADERS), expect, checks=[QUORUM, SAFETY])
     assert result.exit_code == 0
     assert result.why.startswith(f"{SAFETY}: ")
-    assert result.why.endswith("Failed, but not listed in `violates`: quorum-backed.")
+    assert result.why.endswith("Failed, but not listed in `violates`: elected-by-quorum.")
 
 
 def test_a_run_without_checks_is_unknown():
@@ -203,7 +203,7 @@ WHY_BUSY = (
 @pytest.mark.parametrize(
     ("events", "check", "violates", "verdict"),
     [
-        (NO_LEADER, "leader-in-the-end", [], "unknown"),  # Heartbeats that are late end a term.
+        (NO_LEADER, "eventual-leader", [], "unknown"),  # Heartbeats that are late end a term.
         (TWO_LEADERS, SAFETY, [], "fail"),  # No delay makes two leaders in a term.
         (ONE_LEADER, SAFETY, [], "pass"),
         (ONE_LEADER, SAFETY, [SAFETY], "unknown"),  # Delays may have hidden the bug.
@@ -227,7 +227,7 @@ def test_a_busy_machine_hides_no_safety_violation(events, check, violates, verdi
 @pytest.mark.parametrize(
     ("events", "violates", "verdict", "exit_code"),
     [
-        (NO_LEADER, ["leader-in-the-end"], "fail", 0),  # No timeout was in danger.
+        (NO_LEADER, ["eventual-leader"], "fail", 0),  # No timeout was in danger.
         (ONE_LEADER, [SAFETY], "unknown", 4),  # The steps that show the failure may have come in another order.
         (TWO_LEADERS, [SAFETY, ONE_VOTE], "fail", 4),
     ],
@@ -248,7 +248,7 @@ LATE = "!runner messages_late mean_ns=700000 slowdown_needed=5"
 
 def test_late_messages_hide_no_failed_check():
     run = _served_run(NO_LEADER, leader_event="became_leader").events(LATE)
-    assert verdict_of(run, checks=["leader-in-the-end"]).verdict == "fail"
+    assert verdict_of(run, checks=["eventual-leader"]).verdict == "fail"
 
 
 ONE_STALL = "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=50e6 timeout_key=wait delays=[[1e9,60e6]]"
@@ -268,9 +268,9 @@ RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=60e6"
         ("failover-time", {"max": 0.501}, "pass", "unknown"),
         ("failover-time", {"max": 0.4}, "fail", "unknown"),
         ("failover-time", {"max": 0.01}, "fail", "fail"),
-        ("elections", {"max": 3}, "pass", "pass"),
-        ("elections", {"max": 0}, "fail", "unknown"),
-        ("premature-beliefs", {"max": 0.5}, "pass", "pass"),
+        ("leader-changes", {"max": 3}, "pass", "pass"),
+        ("leader-changes", {"max": 0}, "fail", "unknown"),
+        ("premature-decisions", {"max": 0.5}, "pass", "pass"),
         ("stale-reads", {"max": 0}, "fail", "fail"),
         ("lost-writes", {"max": 0.4}, "fail", "fail"),
         ("lost-writes", {"min": 0.4}, "pass", "pass"),
@@ -319,7 +319,7 @@ def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_fro
         (ONE_LEADER, ExpectTable(thresholds=[Threshold(metric="lost-writes", max=1)]), "pass"),
         (TWO_LEADERS, ExpectTable(), "fail"),
         (ONE_LEADER, ExpectTable(thresholds=[Threshold(metric="availability", min=0.51)]), "unknown"),
-        (NO_LEADER, ExpectTable(checks=["leader-in-the-end"]), "unknown"),
+        (NO_LEADER, ExpectTable(checks=["eventual-leader"]), "unknown"),
         (ONE_LEADER, ExpectTable(verdict="fail", violates=[SAFETY]), "unknown"),
     ],
 )
@@ -366,7 +366,7 @@ def test_an_ambiguous_threshold_is_not_blamed_on_the_machine():
     assert threshold.why == "This selection has 2 values. Add phase, side, f or type."
 
 
-@pytest.mark.parametrize("check", [SAFETY, "leader-in-the-end"])
+@pytest.mark.parametrize("check", [SAFETY, "eventual-leader"])
 def test_a_doubted_pass_keeps_the_rank_and_anomaly_of_its_check(check):
     run = _served_run(ONE_LEADER, leader_event="became_leader")
     expect = ExpectTable(verdict="fail", violates=[check])
@@ -395,7 +395,7 @@ def test_a_timeout_that_is_only_assumed_tolerates_a_few_brief_stalls(count, leng
     [
         (QUORUM, "n1 became_leader term=1"),
         ("learned-is-chosen", "n1 learned value=1"),
-        ("leases-disjoint", "n1 became_leader term=1"),
+        ("no-overlapping-leases", "n1 became_leader term=1"),
     ],
 )
 def test_a_check_of_another_protocol_proves_nothing(check, events):

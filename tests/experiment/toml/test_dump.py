@@ -83,7 +83,7 @@ SYSTEMS = st.fixed_dictionaries(
         "broken": st.just("forgets-votes"),
         "roles": st.just({"voter": ["n1", "n2"]}),
         "options": tables_with_some_of(
-            heartbeat=DURATIONS, pauses=st.lists(DURATIONS, max_size=2), mode=st.just("fast")
+            heartbeat_interval=DURATIONS, pauses=st.lists(DURATIONS, max_size=2), mode=st.just("fast")
         ),
     },
 ).map(with_nodes_for_roles)
@@ -119,8 +119,8 @@ def test_experiment_round_trips(data, catalogue):
 
 
 def test_dump_includes_overrides(catalogue):
-    experiment = load(MINIMAL_EXPERIMENT, catalogue, overrides=["system.options.heartbeat=80ms"])
-    assert 'heartbeat = "80ms"' in dump(experiment)
+    experiment = load(MINIMAL_EXPERIMENT, catalogue, overrides=["system.options.heartbeat_interval=80ms"])
+    assert 'heartbeat_interval = "80ms"' in dump(experiment)
 
 
 @given(seconds=st.just(0.0) | st.floats(1e-9, MAX_DURATION_S))

@@ -59,7 +59,7 @@ def test_unsuitable_bound_is_rejected(metric, bound, message):
 @pytest.mark.parametrize(
     ("metric", "selection", "message"),
     [
-        ("overdrawn", {}, "this system does not report it"),
+        ("overdraft", {}, "this system does not report it"),
         ("in-doubt-time", {}, "this system does not report it"),
         ("availability", {"f": "cas"}, "not part of the load"),
         ("availability", {"phase": "before"}, "starts at time 0"),

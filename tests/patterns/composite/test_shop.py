@@ -39,8 +39,8 @@ def test_replicated_shop_stays_available(simulate):
 
 
 def test_frequent_refresh_reduces_stale_reads(simulate):
-    rare = simulate("orders/no-fault", overrides=['system.options.refresh="200ms"'])
-    often = simulate("orders/no-fault", overrides=['system.options.refresh="10ms"'])
+    rare = simulate("orders/no-fault", overrides=['system.options.refresh_interval="200ms"'])
+    often = simulate("orders/no-fault", overrides=['system.options.refresh_interval="10ms"'])
     assert rare.metric("stale-reads") > 2 * often.metric("stale-reads") > 0
 
 

@@ -40,7 +40,7 @@ NODES = ["n1", "n2", "n3", "n4", "n5"]
 @pytest.mark.parametrize("case", every_third(CASES))
 def test_majority_rule_prevents_double_spending(case, simulate):
     both_serve = simulate(f"split-brain/{case}-both-serve", seed=2)
-    assert both_serve.violated >= {"durability", "never-overdrawn"}
+    assert both_serve.violated >= {"durability", "no-double-spend"}
     assert both_serve.metric("conflicting-writes") > both_serve.metric("lost-writes") > 10
     one_refuses = simulate(f"split-brain/{case}-refuses", seed=2)
     assert (one_refuses.verdict, one_refuses.metric("lost-writes"), one_refuses.metric("conflicting-writes")) == (
@@ -95,7 +95,7 @@ def test_demo_files_differ_only_in_the_majority_rule():
     texts = [(folder / f"{name}.toml").read_text() for name in ("both-sides-serve", "smaller-side-refuses")]
     without_rule, with_rule = (text.splitlines() for text in texts)
     changed = [(old, new) for old, new in zip(without_rule, with_rule, strict=True) if old != new]
-    assert changed == [('rule = "none"', 'rule = "majority"')]
+    assert changed == [('quorum = "none"', 'quorum = "majority"')]
 
 
 # One replica of the account.
@@ -151,7 +151,7 @@ async def test_failed_failover_does_not_cancel_a_newer_one():
 
 @pytest.mark.trio
 async def test_term_is_taken_over_once():
-    role, calls = await start_account(rule="none")
+    role, calls = await start_account(quorum="none")
     role.promised = 9
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)

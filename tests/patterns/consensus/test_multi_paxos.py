@@ -87,7 +87,7 @@ def test_lagging_node_installs_a_snapshot(simulate):
     run = simulate("multi-paxos/away")
     assert run.verdict == "pass"
     assert run.events("installed")
-    assert run.metric("recovery-time") < 0.8
+    assert run.metric("recovery-after-fault") < 0.8
 
 
 @pytest.mark.conformance
@@ -98,7 +98,7 @@ def test_stable_leader_prepares_once(simulate):
 
 def test_non_overlapping_quorums_are_rejected(simulate):
     with pytest.raises(BadInput, match="may not overlap"):
-        simulate("multi-paxos/no-fault", overrides=["system.options.phase_2=2"])
+        simulate("multi-paxos/no-fault", overrides=["system.options.accept_quorum=2"])
 
 
 @pytest.mark.thorough

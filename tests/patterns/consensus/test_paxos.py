@@ -235,26 +235,32 @@ def test_distinguished_proposer_wastes_no_ballot(simulate):
     duel = simulate("paxos/duel")
     single = simulate("paxos/duel", overrides=['system.options.proposers="distinguished"'])
     assert (duel.verdict, single.verdict) == ("pass", "pass")
-    assert duel.metric("ballots-wasted") > single.metric("ballots-wasted") == 0
+    assert duel.metric("failed-ballots") > single.metric("failed-ballots") == 0
 
 
 def test_phase_2_quorum_is_configurable(simulate):
-    run = simulate(ROLES_APART, seed=1, overrides=["system.options.phase_1=3", "system.options.phase_2=1"])
+    run = simulate(ROLES_APART, seed=1, overrides=["system.options.prepare_quorum=3", "system.options.accept_quorum=1"])
     assert run.verdict == "pass"
     assert len(run.events("accepted")) == 3
 
 
 @pytest.mark.parametrize(
-    ("phase_1", "phase_2"),
+    ("prepare_quorum", "accept_quorum"),
     [(1, 2), (2, 1), (-1, 3), (4, 3)],
     ids=["disjoint, small phase 1", "disjoint, small phase 2", "negative", "too large"],
 )
-def test_invalid_quorums_are_rejected(phase_1, phase_2, simulate):
-    with pytest.raises(BadInput, match=r"system\.options: (a )?quorum|phase_1: must not be negative"):
-        simulate(ROLES_APART, overrides=[f"system.options.phase_1={phase_1}", f"system.options.phase_2={phase_2}"])
+def test_invalid_quorums_are_rejected(prepare_quorum, accept_quorum, simulate):
+    with pytest.raises(BadInput, match=r"system\.options: (a )?quorum|prepare_quorum: must not be negative"):
+        simulate(
+            ROLES_APART,
+            overrides=[
+                f"system.options.prepare_quorum={prepare_quorum}",
+                f"system.options.accept_quorum={accept_quorum}",
+            ],
+        )
 
 
 def test_choice_by_fewer_than_the_files_quorum_is_premature(simulate):
     run = simulate("paxos/one-accepts")
     assert run.violated >= {"learned-is-chosen", "agreement"}
-    assert run.metric("premature-beliefs") > 0
+    assert run.metric("premature-decisions") > 0

@@ -75,8 +75,8 @@ PAXOS = (
         (
             Edit(
                 "Learner.on_learn",
-                "if self.learned is None and len(acceptors) >= self.phase_2_quorum():",
-                "if len(acceptors) >= self.phase_2_quorum():",
+                "if self.learned is None and len(acceptors) >= self.accept_quorum():",
+                "if len(acceptors) >= self.accept_quorum():",
             ),
         ),
     ),

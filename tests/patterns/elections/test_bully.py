@@ -33,7 +33,7 @@ grace = "100ms"
 [system]
 pattern = "bully"
 nodes = {nodes}
-options = {{ heartbeat = "{HEARTBEAT_MS}ms", suspect = "{HEARTBEAT_MS}ms", answer_timeout = "50ms" }}
+options = {{ heartbeat_interval = "{HEARTBEAT_MS}ms", failure_timeout = "{HEARTBEAT_MS}ms", response_timeout = "50ms" }}
 [workload]
 clients = 1
 rate = 10
@@ -239,7 +239,7 @@ async def test_half_of_the_members_is_enough_only_with_the_tie_breaker(members, 
 
 @pytest.mark.trio
 async def test_without_the_rule_a_coordinator_serves_alone():
-    role, calls = await start_coordinator("n5", rule="none")
+    role, calls = await start_coordinator("n5", quorum="none")
     assert role.is_serving
     await role.on_who_leads(WhoLeads(src="c1"))
     assert calls.replied == [WhoLeadsOk(leader="n5", term=role.term)]

@@ -122,9 +122,9 @@ def test_detection_time_is_within_its_bound(simulate):
     suspect_ms = 100
     round_trip_ms = 2
     nfd = simulate("failure-detector/crash", overrides=[f'system.options={{detector="nfd-s", shift="{shift_ms}ms"}}'])
-    assert nfd.metric("detect-time") <= (heartbeat_ms + shift_ms) / 1000
-    fixed = simulate("failure-detector/crash", overrides=[f'system.options={{suspect="{suspect_ms}ms"}}'])
-    assert fixed.metric("detect-time") <= (suspect_ms + round_trip_ms) / 1000
+    assert nfd.metric("detection-time") <= (heartbeat_ms + shift_ms) / 1000
+    fixed = simulate("failure-detector/crash", overrides=[f'system.options={{failure_timeout="{suspect_ms}ms"}}'])
+    assert fixed.metric("detection-time") <= (suspect_ms + round_trip_ms) / 1000
 
 
 @pytest.mark.conformance
@@ -136,5 +136,5 @@ def test_election_uses_the_configured_detector(pattern, simulate):
         run = simulate(f"{pattern}/leader-crash", seed=1, overrides=overrides)
         assert run.verdict == "pass"
         assert run.events("suspected")
-        detect_times[detector] = run.metric("detect-time")
+        detect_times[detector] = run.metric("detection-time")
     assert detect_times["phi-accrual"] < detect_times["fixed"]  # Regular heartbeats give phi accrual a short timeout.

@@ -102,16 +102,16 @@ def test_resource_can_be_placed_apart():
 def test_isolated_leader_does_no_damage(pattern, simulate):
     run = simulate("elections/cut-from-members", seed=2, overrides=[f"system.pattern='{pattern}'"])
     assert run.verdict == "pass"
-    assert run.metric("damaging-writes") == 0
+    assert run.metric("unfenced-writes") == 0
 
 
 @pytest.mark.conformance
 def test_fencing_refuses_the_writes_of_a_second_leader(simulate):
-    damaged = simulate("bully/no-fence")
+    damaged = simulate("bully/no-fencing")
     fenced = simulate("bully/both-sides-work")
     majority_rule = simulate("bully/two-sides-work")
     assert (damaged.verdict, fenced.verdict, majority_rule.verdict) == ("fail", "pass", "pass")
-    assert damaged.metric("damaging-writes") > 10
-    assert fenced.metric("damaging-writes") == 0
+    assert damaged.metric("unfenced-writes") > 10
+    assert fenced.metric("unfenced-writes") == 0
     assert fenced.metric("fenced-writes") > 10
-    assert (majority_rule.metric("damaging-writes"), majority_rule.metric("fenced-writes")) == (0, 0)
+    assert (majority_rule.metric("unfenced-writes"), majority_rule.metric("fenced-writes")) == (0, 0)

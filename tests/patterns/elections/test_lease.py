@@ -185,7 +185,7 @@ def test_leases_overlap_if_the_holder_is_too_slow_for_its_grantors(simulate, tar
     absence = {"kind": "pause"} if is_paused else {"kind": "partition", "shape": "isolate"}
     run = simulate(ISOLATED_HOLDER, overrides=[with_faults(clock, absence | {"target": "n1", "at": "1s"})])
     assert len(run.events("became_leader")) > 1
-    assert ("leases-disjoint" in run.violated) == overlaps
+    assert ("no-overlapping-leases" in run.violated) == overlaps
 
 
 @pytest.mark.thorough

@@ -289,16 +289,16 @@ def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
 
 @pytest.mark.thorough
 def test_pre_vote_prevents_disruption_by_a_returning_follower(simulate):
-    assert simulate("raft-election/rejoin", seed=2, overrides=["workload.rate=10"]).metric("elections") == 1
-    assert simulate("raft-election/rejoin-plain", seed=2, overrides=["workload.rate=10"]).metric("elections") > 1
+    assert simulate("raft-election/rejoin", seed=2, overrides=["workload.rate=10"]).metric("leader-changes") == 1
+    assert simulate("raft-election/rejoin-plain", seed=2, overrides=["workload.rate=10"]).metric("leader-changes") > 1
 
 
 @pytest.mark.thorough
 def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate):
     unchecked = simulate("raft-election/deaf-leader-unchecked", seed=2)
     checked = simulate("raft-election/deaf-leader", seed=2)
-    assert unchecked.metric("elections") == 1
-    assert checked.metric("elections") == 2
+    assert unchecked.metric("leader-changes") == 1
+    assert checked.metric("leader-changes") == 2
 
 
 @pytest.mark.thorough

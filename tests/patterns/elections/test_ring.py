@@ -27,7 +27,7 @@ grace = "100ms"
 [system]
 pattern = "ring"
 nodes = 5
-options = { heartbeat = "400ms" }
+options = { heartbeat_interval = "400ms" }
 [workload]
 clients = 1
 rate = 10
@@ -191,4 +191,4 @@ def test_side_with_a_minority_elects_and_refuses(simulate):
 
 @pytest.mark.thorough
 def test_leader_that_returns_does_not_unseat_its_successor(simulate):
-    assert simulate("ring/leader-crash", seed=2, overrides=["workload.rate=10"]).metric("elections") == 2
+    assert simulate("ring/leader-crash", seed=2, overrides=["workload.rate=10"]).metric("leader-changes") == 2

@@ -43,7 +43,7 @@ def test_siblings_keep_writes_that_last_writer_wins_loses(simulate):
 @pytest.mark.conformance
 def test_slow_clock_breaks_wall_stamps_but_not_lamport_stamps(simulate):
     wall = simulate("eventual/clock-offset")
-    lamport = simulate("eventual/clock-offset", overrides=["system.options.stamps=lamport"])
+    lamport = simulate("eventual/clock-offset", overrides=["system.options.timestamps=lamport"])
     assert wall.metric("availability") == lamport.metric("availability") == 1
     assert wall.metric("stale-reads", phase="faults") > 0.05
     assert lamport.metric("stale-reads", phase="faults") == 0
@@ -59,7 +59,7 @@ def test_r1_w1_is_not_linearizable(simulate):
 @pytest.mark.thorough
 def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
     sizes = [f"system.options.{name}=2" for name in ("n", "r", "w")]
-    run = simulate("eventual/no-fault", overrides=[*sizes, "system.options.stamps=wall"])
+    run = simulate("eventual/no-fault", overrides=[*sizes, "system.options.timestamps=wall"])
     assert run.verdict == "pass"
     assert run.metric("stale-reads") == 0
     holders = {(event["key"], event["node"]) for event in run.events("stored")}

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from chaosctl.patterns.transactions import accounts
-from chaosctl.patterns.transactions.tcc import TCC, ResourceManager
+from chaosctl.patterns.transactions.tcc import TCC, Participant
 
 
 class Deductions:
@@ -22,14 +22,14 @@ class Deductions:
             await accounts.add_to_balance(transaction, account, -min(change, 0))
 
 
-class Deducting(ResourceManager):
+class Deducting(Participant):
     business = Deductions()
 
 
 DEDUCTING = replace(
     TCC,
     name="deducting",
-    roles={**TCC.roles, "resource-manager": Deducting},
+    roles={**TCC.roles, "participant": Deducting},
     checks=tuple(check for check in TCC.checks if check != "local-conservation"),
     broken={},
 )

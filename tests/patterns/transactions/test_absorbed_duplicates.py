@@ -28,13 +28,13 @@ def duplicate_in_first_transfer(message: str) -> str:
         ("saga/explore-refused", "execute", 2),  # One participant executes its step, and the other refuses.
         ("saga/explore-refused", "compensate", 1),  # The participant that refused has nothing to undo.
         ("outbox/explore", "deliver", 1),
-        ("message-transaction/explore", "deliver_parcel", 1),
+        ("transactional-message/explore", "deliver_parcel", 1),
     ],
 )
 def test_each_participant_absorbs_a_duplicate_once(experiment, message, participants, simulate):
     run = simulate(experiment, overrides=[duplicate_in_first_transfer(message)])
     assert not run.violated, run.why
-    assert run.metric("duplicates-absorbed") == participants
+    assert run.metric("deduplicated-messages") == participants
     assert len({event["node"] for event in run.events("absorbed")}) == participants
 
 
@@ -46,17 +46,17 @@ def test_each_participant_absorbs_a_duplicate_once(experiment, message, particip
             "tcc/no-fault",
             "saga/refusals",
             "outbox/refusals",
-            "message-transaction/no-fault",
+            "transactional-message/no-fault",
         ]
     ),
 )
 def test_nothing_is_absorbed_without_duplicates(experiment, simulate):
     run = simulate(experiment)
-    assert run.metric("duplicates-absorbed") == 0
+    assert run.metric("deduplicated-messages") == 0
 
 
 @pytest.mark.parametrize(
     ("experiment", "message"), [("two-phase-commit/explore-refused", "rollback"), ("two-phase-commit/explore", "vote")]
 )
 def test_repeated_rollback_or_vote_is_not_counted(experiment, message, simulate):
-    assert simulate(experiment, overrides=[duplicate_in_first_transfer(message)]).metric("duplicates-absorbed") == 0
+    assert simulate(experiment, overrides=[duplicate_in_first_transfer(message)]).metric("deduplicated-messages") == 0

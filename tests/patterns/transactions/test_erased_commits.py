@@ -28,8 +28,8 @@ def run_with_disk_loss(tmp_path, pattern, options, disk, seed):
     [
         ("two-phase-commit", "", "wipe"),
         ("tcc", "", "lose-tail"),
-        ("saga", "limit = 130", "wipe"),  # The limit makes it compensate transfers.
-        ("message-transaction", "limit = 130", "wipe"),  # The limit leaves dead letters.
+        ("saga", "max_balance = 130", "wipe"),  # The limit makes it compensate transfers.
+        ("transactional-message", "max_balance = 130", "wipe"),  # The limit leaves dead letters.
     ],
 )
 def test_wrong_total_fails_and_never_converges(tmp_path, pattern, options, disk):

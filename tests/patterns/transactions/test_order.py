@@ -13,8 +13,8 @@ from tests.patterns.runs import with_faults, with_script
 
 pytestmark = pytest.mark.thorough
 
-PATTERNS = ("two-phase-commit", "tcc", "saga", "outbox", "message-transaction")
-OPENING_BALANCES = {"message-transaction": 1000}
+PATTERNS = ("two-phase-commit", "tcc", "saga", "outbox", "transactional-message")
+OPENING_BALANCES = {"transactional-message": 1000}
 """Opening balances other than the default. A consumer cannot refuse a payment, so it needs enough funds."""
 
 DEFAULT_OPENING_BALANCE = 100
@@ -61,18 +61,18 @@ def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
     ("pattern", "broken", "check"),
     (
         [
-            ("two-phase-commit", "heur-commit", "atomic-commit"),
+            ("two-phase-commit", "heuristic-commit", "atomic-commit"),
             ("two-phase-commit", "presume-commit", "conservation"),
-            ("two-phase-commit", "no-retry", "nothing-in-doubt"),
-            ("tcc", "no-idempotence", "single-effect"),
-            ("tcc", "unlogged-decision", "ack-truth"),
-            ("saga", "no-idempotence", "single-effect"),
+            ("two-phase-commit", "no-retry", "no-in-doubt-transactions"),
+            ("tcc", "not-idempotent", "idempotency"),
+            ("tcc", "unlogged-decision", "response-matches-outcome"),
+            ("saga", "not-idempotent", "idempotency"),
             ("saga", "unlogged-begin", "eventual-atomicity"),
-            ("outbox", "no-dedup", "single-effect"),
-            ("outbox", "mark-first", "reconciles-exactly"),
+            ("outbox", "not-idempotent", "idempotency"),
+            ("outbox", "mark-first", "reconciliation"),
             ("outbox", "no-compensation", "eventual-atomicity"),
-            ("message-transaction", "no-dedup", "single-effect"),
-            ("message-transaction", "no-check", "nothing-left"),
+            ("transactional-message", "not-idempotent", "idempotency"),
+            ("transactional-message", "no-check-back", "no-stuck-messages"),
         ]
     ),
 )
@@ -85,8 +85,8 @@ def test_variant_fails_with_orders_too(pattern, broken, check, simulate):
 
 @pytest.mark.conformance
 def test_sending_before_the_commit_fails_with_orders_if_a_crash_comes_between(simulate):
-    crash = '{ kind = "crash", when = { point = "resource-manager.send.deliver:post" }, restart_after = "200ms" }'
-    overrides = ["system.broken=send-before-commit", "system.options.reconcile=1h", f"faults=[{crash}]"]
+    crash = '{ kind = "crash", when = { point = "participant.send.deliver:post" }, restart_after = "200ms" }'
+    overrides = ["system.broken=send-before-commit", "system.options.reconcile_interval=1h", f"faults=[{crash}]"]
     run = simulate("outbox/order-crash", overrides=overrides)
     assert "eventual-atomicity" in failure_names(run.finished.verdict)
 
@@ -104,7 +104,7 @@ def test_outbox_refusal_compensates_all_earlier_steps(seed, simulate):
 
 def test_only_the_missing_consumer_gets_a_redelivery(simulate):
     crash = 'faults=[{ kind = "crash", target = "n4", at = "600ms", restart_after = "300ms" }]'
-    run = simulate("message-transaction/order-crash", overrides=[crash])
+    run = simulate("transactional-message/order-crash", overrides=[crash])
     assert run.verdict == "pass", run.why
     redeliveries = [row for row in run.finished.recording.events if row.event == "redelivered"]
     assert redeliveries
@@ -112,7 +112,7 @@ def test_only_the_missing_consumer_gets_a_redelivery(simulate):
 
 
 def test_payment_without_funds_becomes_a_dead_letter(simulate):
-    run = simulate("message-transaction/order-unpaid")
+    run = simulate("transactional-message/order-unpaid")
     assert run.verdict == "unknown", run.why
     dead_letters = {event["gid"] for event in run.events("dead_lettered")}
     paid = {event["gid"] for event in run.events("committed") if event["node"] == "n4"}

@@ -26,7 +26,7 @@ seed = 1
 [system]
 pattern = "saga"
 nodes = 3
-options = { accounts = 4, limit = 110 }
+options = { accounts = 4, max_balance = 110 }
 [workload]
 clients = 3
 timeout = "700ms"
@@ -84,7 +84,7 @@ def test_orchestrator_resumes_compensation_after_a_crash(point, simulate):
 @pytest.mark.parametrize("step", ["step:pre", "step:post", "refuse:post", "compensate:pre", "compensate:post"])
 @pytest.mark.parametrize("node", ["n2", "n3"])
 def test_participant_crash_repeats_no_effect(node, step, simulate):
-    run = simulate(SAGA, overrides=[REFUSED_TRANSFER, with_faults(crash_at(f"{node}/resource-manager.{step}"))])
+    run = simulate(SAGA, overrides=[REFUSED_TRANSFER, with_faults(crash_at(f"{node}/participant.{step}"))])
     assert run.verdict != "fail", run.why
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
@@ -92,6 +92,6 @@ def test_participant_crash_repeats_no_effect(node, step, simulate):
 def test_step_is_not_refused_once_a_duplicate_has_executed_it(simulate):
     """While the refusal stalls, a second transfer makes room in a1, and the repeated step succeeds."""
     script = with_script(transfer(11), transfer(5, source="a1", dest="a0", at="230ms"))
-    run = simulate(SAGA, overrides=[script, with_faults(stall_at("n3/resource-manager.refuse:pre", "300ms"))])
+    run = simulate(SAGA, overrides=[script, with_faults(stall_at("n3/participant.refuse:pre", "300ms"))])
     assert final_balances(run) == {"a0": 94, "a1": 106}
     assert "error" not in types_between_nodes(run)

@@ -277,9 +277,9 @@ def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
     def simulate_and_name_failures():
         return failure_names(simulate(f"two-phase-commit/{experiment}").finished.verdict)
 
-    assert "heuristics-told" not in simulate_and_name_failures()
+    assert "heuristics-reported" not in simulate_and_name_failures()
     with installed(Mutant("two-phase-commit", "untold", (edit,))):
-        assert "heuristics-told" in simulate_and_name_failures()
+        assert "heuristics-reported" in simulate_and_name_failures()
 
 
 def test_transfer_succeeds_after_a_lock_timeout(simulate):

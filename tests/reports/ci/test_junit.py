@@ -28,7 +28,7 @@ def test_one_case_per_check_and_threshold(store):
         "verdict": ["failure"],
         "election-safety": ["failure"],
         "progress": ["skipped"],
-        "terms-grow": ["system-out"],
+        "monotonic-terms": ["system-out"],
         "availability (faults)": ["failure"],
         "failover-time": ["skipped"],
     }

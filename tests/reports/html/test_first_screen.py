@@ -101,9 +101,9 @@ def test_damage_and_unavailability_always_have_their_colour_but_worse_needs_enou
 
 
 def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
-    rare = [make_result(seed, overdrawn__all=5 if seed == 3 else 0) for seed in range(9)]
-    overdrawn = variant_table(as_document(comparison_of(rare, rare)), {}).groups["Consistency"][-1]
-    assert [(cell.text, cell.spread, cell.tone) for cell in overdrawn.cells] == [("0", "0 to 5", "red")] * 2
+    rare = [make_result(seed, overdraft__all=5 if seed == 3 else 0) for seed in range(9)]
+    overdraft = variant_table(as_document(comparison_of(rare, rare)), {}).groups["Consistency"][-1]
+    assert [(cell.text, cell.spread, cell.tone) for cell in overdraft.cells] == [("0", "0 to 5", "red")] * 2
 
 
 @pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [*range(0, 1500, 50), 4000, 4500], range(0, 2500, 50)])

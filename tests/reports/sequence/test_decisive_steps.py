@@ -9,25 +9,25 @@ from tests.reports.sequence.rows import assert_has_rows, rows_as_text
 LATE_WRITE = [r"n.>n6 write, token \d+ \(delayed", r"n.>n6 write, token \d+ \(arrives late", "n6 accepts"]
 
 BUGS = {
-    "tcc/no-idempotence": ["n1>n2 confirm", "n2 confirms", "n2 crash", "n1>n2 confirm", r"n2 confirms \(again"],
-    "lease/no-fence": LATE_WRITE,
+    "tcc/not-idempotent": ["n1>n2 confirm", "n2 confirms", "n2 crash", "n1>n2 confirm", r"n2 confirms \(again"],
+    "lease/no-fencing": LATE_WRITE,
     "raft-election/vote-counter": ["n2>n1 vote yes", r"n2>n1 vote yes.*\(duplicate", "n1 .*leader"],
     "eventual/volatile-hints": ["client>n1 write", "n1 to itself: hint for n3", "n1 crash", "n3>client ok: no value"],
     "paxos/own-value": [r"\S+>n3 promise 1.n3, has accepted 1", r"n3>\S+ accept 1.n3, value 2"],
-    "orders/sells-again": [r"n.>n. reserve", r"n.>n. reserve.*\(duplicate", "n. sells one", "n. sells one"],
+    "orders/not-idempotent": [r"n.>n. reserve", r"n.>n. reserve.*\(duplicate", "n. sells one", "n. sells one"],
     "orders/whole-stock": ["n. sells one, 0 left", "n. sells one, 0 left"],
-    "raft-election/no-fence": LATE_WRITE,
+    "raft-election/no-fencing": LATE_WRITE,
     "eventual/ties-by-arrival": [r"n.>n. hand off.*\[1\S* n1", r"n.>n. hand off.*\[1\S* n3"],
-    "ring/no-fence": LATE_WRITE,
+    "ring/no-fencing": LATE_WRITE,
     "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n1>n2 gossip"],
     "failure-detector/never-forgives": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
-    "leader-workers/no-epoch": ["n3 follows n2, epoch 2", r"n1>n3 assign, epoch 1 \(arrives late", "n3 runs"],
-    "message-transaction/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 end, commit", "n3 commits"],
+    "leader-workers/no-fencing": ["n3 follows n2, epoch 2", r"n1>n3 assign, epoch 1 \(arrives late", "n3 runs"],
+    "transactional-message/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 end, commit", "n3 commits"],
     "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise, ballot.*slots: 3", r"n1>\S+ accept slot 2"],
     "outbox/mark-first": ["n1 message done", "n1 crash"],
     "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives late", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],
-    "split-brain/no-fence": [r"n4>\S+ fetch entries, term 13", r"n5>\S+ append, term 9 \(arrives", "n5>client ok"],
+    "split-brain/no-fencing": [r"n4>\S+ fetch entries, term 13", r"n5>\S+ append, term 9 \(arrives", "n5>client ok"],
     "two-phase-commit/presume-commit": ["n2>n1 inquire", "n1 has no record, presumes commit", "n2 commits"],
 }
 """The rows that follow from the source of each broken variant, in this order."""
@@ -46,13 +46,13 @@ def test_a_diagram_of_any_length_shows_the_planted_bug(simulated, name):
 def test_the_decisive_step_is_drawn_in_a_run_that_is_too_busy_to_read_whole(simulated, monkeypatch):
     monkeypatch.setattr(tracing, "ENTRIES_BEFORE_SKIPPING", 10)
     monkeypatch.setattr(tracing, "ENTRIES_AFTER_FAULT", 10)
-    assert_has_rows(rows_as_text(simulated("lease/no-fence")), LATE_WRITE)
+    assert_has_rows(rows_as_text(simulated("lease/no-fencing")), LATE_WRITE)
 
 
 BROKER = """
 name = "broker"
 duration = "300ms"
-system = { pattern = "outbox", nodes = 3, roles = { broker = ["n1"], resource-manager = ["n2", "n3"] } }
+system = { pattern = "outbox", nodes = 3, roles = { broker = ["n1"], participant = ["n2", "n3"] } }
 workload = { rate = 30 }
 """
 

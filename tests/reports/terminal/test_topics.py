@@ -46,4 +46,4 @@ def test_page_names_the_ends_of_a_key_step(simulated):
 
 
 def test_broken_variant_is_not_explained_in_the_words_of_the_correct_protocol(simulated):
-    assert summary_of(simulated("outbox/no-dedup")).outline is None
+    assert summary_of(simulated("outbox/not-idempotent")).outline is None

@@ -47,14 +47,14 @@ def test_a_node_answers_one_request_before_it_reads_the_next_and_loses_what_its_
     dropped = [row for row in run.finished.recording.messages() if row.status == "dropped" and row.time < NS_PER_S]
     assert [row.why for row in dropped] == ["inbox-full"] * 2
     assert run.metric("queue-length") == 3
-    assert run.metric("busy-share") == pytest.approx(0.030 / 3)
+    assert run.metric("utilization") == pytest.approx(0.030 / 3)
 
 
 def test_a_pause_freezes_the_message_under_way_and_is_no_work(simulate):
     run = simulate(with_reads(2, '{ kind = "pause", target = "n1", at = "108ms", duration = "500ms" }'))
 
     assert answer_times_ms(run) == [612, 622]
-    assert run.metric("busy-share") == pytest.approx(0.020 / 3)
+    assert run.metric("utilization") == pytest.approx(0.020 / 3)
 
 
 @pytest.mark.parametrize("pause", [[], ['{ kind = "pause", target = "n1", at = "117ms", duration = "1s" }']])
@@ -81,7 +81,7 @@ def test_a_node_that_is_always_busy_and_answers_in_time_is_not_overloaded(simula
     run = simulate(SINGLE + "workload = { clients = 60 }")
 
     assert run.metric("throughput") == pytest.approx(100, abs=1)
-    assert run.metric("busy-share") > 0.99
+    assert run.metric("utilization") > 0.99
     assert (run.verdict, run.metric("overload-time")) == ("pass", 0)
 
 
@@ -94,7 +94,7 @@ def test_failures_that_a_fault_explains_do_not_make_a_busy_node_overloaded(simul
 
 
 @pytest.mark.thorough
-def test_an_overload_that_lasts_is_unknown_and_names_the_node_its_queue_and_its_busy_share(simulate):
+def test_an_overload_that_lasts_is_unknown_and_names_the_node_its_queue_and_its_utilization(simulate):
     run = simulate(SINGLE + "workload = { rate = 200 }")
 
     # The queue grows by 100 per second, so an operation that is due after 1 s has to wait for more than 1 s.

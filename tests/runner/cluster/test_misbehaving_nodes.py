@@ -112,7 +112,7 @@ def test_a_body_that_is_not_an_object_is_ignored(run_nodes):
 def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, behaviour, why):
     run = run_nodes(behaviour, "n2")
     assert problem_counts(run) == {"n2": {"malformed-answer": run.outcomes("echo").count("info")}}
-    assert (run.verdict, run.why) == ("fail", f"answers: n2 sent a malformed response: {why}.")
+    assert (run.verdict, run.why) == ("fail", f"well-formed-responses: n2 sent a malformed response: {why}.")
 
 
 @pytest.mark.thorough

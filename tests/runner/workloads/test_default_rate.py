@@ -17,7 +17,7 @@ NODE = 'duration = "1s"\nsystem.command = ["node"]\nworkload.kind = "echo"\n'
 SERVICE = 'system.service.kind = "etcd"\n'
 SCRIPT = 'workload.script=[{ at = "1s", node = "n1", f = "read", value = 1 }]'
 CRASH = 'faults=[{ kind = "crash", target = "n2", at = "1500ms", restart_after = "500ms" }]'
-SLOW_TASKS = "system.options.work=10ms"
+SLOW_TASKS = "system.options.task_time=10ms"
 THRESHOLD = 'expect.thresholds=[{ metric = "latency-p99", max = "30ms" }]'
 
 

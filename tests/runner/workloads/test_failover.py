@@ -138,7 +138,7 @@ CRASH_AFTER_ANSWER = """
 name = "answer-before-reset"
 seed = 1
 duration = "1s"
-system = { pattern = "single", nodes = 1, broken = "answers-first" }
+system = { pattern = "single", nodes = 1, broken = "ack-before-fsync" }
 network = { latency = "5ms" }
 disk = { sync = "5ms" }
 workload = { rate = 20, options = { keys = 1, reads = 0.7 } }

@@ -38,9 +38,9 @@ def generate(workload, count):
     return [workload.next(0, random) for _ in range(count)]
 
 
-def make_bank(**options):
+def make_bank(balance=100, **options):
     placement = {"transaction-manager": ("n1",), "resource-manager": ("n2", "n3")}
-    return Bank(BankOptions(**options), ("n1",), placement)
+    return Bank(BankOptions(balance=balance, **options), ("n1",), placement)
 
 
 # Consensus and leadership.

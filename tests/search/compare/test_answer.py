@@ -22,7 +22,7 @@ def column_of(seeds=10, **arguments):
 def contention(seeds=10, named=()):
     rates = {("xa", "1"): 125, ("xa", "8"): 900, ("tcc", "1"): 487, ("tcc", "8"): 450}
     columns = [
-        column_of(seeds, throughput__all=rate, elections__all=10 if name == "xa" else 11, availability__all=1)
+        column_of(seeds, throughput__all=rate, leader_changes__all=10 if name == "xa" else 11, availability__all=1)
         for (name, _), rate in rates.items()
     ]
     comparison = comparison_of(*columns)
@@ -43,14 +43,14 @@ def test_a_setting_with_another_winner_is_named():
 
 
 def test_named_metrics_come_first_whatever_they_show():
-    document = contention(named=["elections", "availability", "lost-writes"])
+    document = contention(named=["leader-changes", "availability", "lost-writes"])
     assert sentences(document) == [
         "With hot=1, tcc had 11 successful elections, and xa 10 (medians of 10 seeds).",
         "The medians of availability do not clearly differ. Any difference is negligible, or may be noise.",
         "lost-writes was not compared: fewer than two variants measured it.",
     ]
     rows = re.findall(r'<th scope="row">(\w+)', compare_page(document, {}))
-    assert {"elections", "availability", "throughput"} <= set(rows)
+    assert {"leader-changes", "availability", "throughput"} <= set(rows)
 
 
 def test_too_few_seeds_are_named_with_a_number_that_suffices():
@@ -78,11 +78,13 @@ def test_a_tiny_shift_in_every_seed_is_no_difference():
 
 
 def test_a_lower_bound_is_never_the_lower_value():
-    unended = column_of(recovery_time__all=1)
+    unended = column_of(recovery_after_fault__all=1)
     for result in unended:
-        result.lower_bounds = ("recovery-time/all",)
-    assert not as_document(comparison_of(unended, column_of(recovery_time__all=2)))["differences"]
-    assert "in at least 1 s" in sentences(as_document(comparison_of(unended, column_of(recovery_time__all=0.5))))[0]
+        result.lower_bounds = ("recovery-after-fault/all",)
+    assert not as_document(comparison_of(unended, column_of(recovery_after_fault__all=2)))["differences"]
+    assert (
+        "in at least 1 s" in sentences(as_document(comparison_of(unended, column_of(recovery_after_fault__all=0.5))))[0]
+    )
 
 
 def test_a_busy_machine_makes_no_difference():

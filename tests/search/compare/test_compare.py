@@ -128,7 +128,7 @@ def test_only_significant_differences_are_rated(first, other, expected):
 
 
 def test_rating_follows_the_metrics_direction():
-    assert rate([1.0] * 6, [0.5] * 6, "recovery_time__all") == "better"
+    assert rate([1.0] * 6, [0.5] * 6, "recovery_after_fault__all") == "better"
     assert rate([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
@@ -251,7 +251,7 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
 @pytest.mark.thorough
 @pytest.mark.parametrize(("rules", "code"), [("majority,none", ExitCode.PASSED), ("majority", ExitCode.REGRESSED)])
 def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
-    vary = ["--vary", f"system.options.rule={rules}", "--seeds", 1, "--results", tmp_path]
+    vary = ["--vary", f"system.options.quorum={rules}", "--seeds", 1, "--results", tmp_path]
     assert run_compare("split-brain/two-three-both-serve", *vary).exit_code == code
 
 
@@ -267,7 +267,7 @@ def test_broken_variant_is_expected_to_fail(tmp_path):
     command = run_compare("raft-election/leader-in-minority", "--broken", "half-quorum,votes-again", *options, "--json")
     _, failing, passing = json.loads(command.stdout)["columns"]
     assert (failing["expected"], failing["exit_code"]) == ("fail", ExitCode.PASSED)
-    assert "quorum-backed" in failing["violated"]
+    assert "elected-by-quorum" in failing["violated"]
     assert passing["verdicts"] != {"fail": 1}
     assert command.exit_code != ExitCode.PASSED
 
@@ -409,7 +409,16 @@ def test_runs_on_processes_are_kept_below_the_comparison(arguments):
 
 
 def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
-    command = ["compare", "outbox/no-dedup", "--broken", "no-dedup", "--seeds", "1", "--results", str(tmp_path)]
+    command = [
+        "compare",
+        "outbox/not-idempotent",
+        "--broken",
+        "not-idempotent",
+        "--seeds",
+        "1",
+        "--results",
+        str(tmp_path),
+    ]
     result = CliRunner().invoke(app, [*command, "--set", 'highlight=["redeliveries"]'])
 
     rows = [line.split() for line in result.stdout.splitlines()]

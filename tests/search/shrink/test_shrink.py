@@ -190,11 +190,11 @@ def test_ctrl_c_stops_at_once_and_keeps_the_result(monkeypatch, tmp_path, good_r
 
 # Random faults of messages.
 
-NO_DEDUP = """
+NOT_IDEMPOTENT = """
 name = "random"
 duration = "600ms"
 grace = "300ms"
-system = { pattern = "outbox", nodes = 3, broken = "no-dedup" }
+system = { pattern = "outbox", nodes = 3, broken = "not-idempotent" }
 workload = { rate = 50 }
 """
 """The receiver applies a transfer again if its message comes twice. One transfer and one message are enough."""
@@ -207,12 +207,12 @@ workload = { rate = 50 }
         [
             ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
             ('network={ loss = "20%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
-            ('network.links=[{ from = "resource-manager", duplicate = "30%" }]', "duplicate"),
+            ('network.links=[{ from = "participant", duplicate = "30%" }]', "duplicate"),
         ]
     ),
 )
 def test_random_faults_become_the_message_that_matters(chance: str, kind: str) -> None:
-    minimal = shrink(load(NO_DEDUP, catalogue(), overrides=[chance]), 1, Budget()).experiment
+    minimal = shrink(load(NOT_IDEMPOTENT, catalogue(), overrides=[chance]), 1, Budget()).experiment
 
     assert len(minimal.workload.script) <= 3  # The healthy load is among them.
     assert [(fault.kind, fault.probability, fault.match.count) for fault in minimal.faults] == [(kind, 1, 1)]

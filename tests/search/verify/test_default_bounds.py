@@ -212,7 +212,7 @@ def test_a_pass_begins_with_what_its_bounds_leave_out(bounds, script, left_out):
 @pytest.mark.parametrize(("start", "verdict"), [([], "pass"), ([99], "fail")], ids=["correct", "invents"])
 @pytest.mark.parametrize(
     ("workload", "check", "value"),
-    [("kafka", "kafka", "list"), ("g-set", "set-full", "list"), ("g-counter", "counter-sums", "sum")],
+    [("kafka", "kafka", "list"), ("g-set", "set-full", "list"), ("g-counter", "counter-bounds", "sum")],
 )
 def test_checks_with_final_reads_decide_on_the_other_reads_and_say_so(workload, check, value, start, verdict):
     Path("store.py").write_text(STORE.format(workload=workload, check=check, value=value, start=start))

@@ -9,11 +9,11 @@ from tests.search.verify.conftest import result_of
 
 CLASSIC_BUGS = [
     ("paxos", "own-value", "adoption"),
-    ("raft-election", "votes-again", "one-vote-a-term"),
+    ("raft-election", "votes-again", "one-vote-per-term"),
     ("two-phase-commit", "presume-commit", "atomic-commit"),
-    ("tcc", "no-suspension", "monotone-states"),
-    ("message-transaction", "no-fence", "atomic-commit"),
-    ("outbox", "no-dedup", "single-effect"),
+    ("tcc", "accepts-late-try", "valid-transitions"),
+    ("transactional-message", "unrecorded-rollback", "atomic-commit"),
+    ("outbox", "not-idempotent", "idempotency"),
 ]
 
 

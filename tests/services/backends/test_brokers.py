@@ -19,8 +19,8 @@ def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processe
     need("redis")
     run = on_processes("outbox/redis-snapshots", overrides=["grace=5s"])  # A busy machine restarts Redis late.
     assert run.as_expected, run.why
-    assert run.violated <= {"acknowledged-messages"}
-    assert fails_given_time("acknowledged-messages", run.finished.recording)
+    assert run.violated <= {"no-lost-messages"}
+    assert fails_given_time("no-lost-messages", run.finished.recording)
     assert 0 < run.metric("lost-writes") <= len(run.events("repaired"))
 
 
@@ -30,19 +30,19 @@ def test_a_dead_letter_does_not_count_as_lost(on_processes):
     overrides = [
         'system.options.broker="redis"',
         'system.options.broker_sync="everysec"',
-        'expect.checks=["acknowledged-messages"]',
+        'expect.checks=["no-lost-messages"]',
         "workload.rate=20",  # Few orders and much time, so that a slow machine gets to the last redelivery too.
         "system.options.customers=2",
         "workload.options.customers=2",
         "grace=10s",
     ]
 
-    run = on_processes("message-transaction/order-unpaid", overrides=overrides)
+    run = on_processes("transactional-message/order-unpaid", overrides=overrides)
 
     verdict = run.finished.verdict
     assert run.as_expected or (verdict.why_cites_disturbance and skip_at_end(verdict.disturbance)), run.why
     assert run.events("dead_lettered")
-    assert verdict.checks["acknowledged-messages"].result == "unknown"
+    assert verdict.checks["no-lost-messages"].result == "unknown"
 
 
 @pytest.mark.usefixtures("nothing_installed")

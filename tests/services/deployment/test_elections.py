@@ -54,9 +54,9 @@ def run_lock_holders(tmp_path):
 @pytest.mark.parametrize(
     ("override", "lost"),
     [
-        ('system.service.leader.answer=""', {"election-safety", "terms-grow"}),
+        ('system.service.leader.answer=""', {"election-safety", "monotonic-terms"}),
         ("expect.promise=stale-leader", {"leader-steps-down"}),
-        ("expect.promise=no-failover", {"leader-replaced", "majority-goes-on"}),
+        ("expect.promise=no-failover", {"failover-completes", "majority-available"}),
     ],
 )
 def test_a_file_that_promises_less_loses_only_those_checks(override, lost):
@@ -72,9 +72,9 @@ def test_the_default_plan_fails_the_leader_until_the_failover(override):
     assert kinds == {"partition", "pause", "crash"}
 
 
-def test_leader_agreed_is_optional_unless_the_file_lists_it():
-    assert plan().experiment.generated.optional_checks == ["leader-agreed"]
-    assert plan('expect.checks=["leader-agreed"]').experiment.generated.optional_checks == []
+def test_leader_agreement_is_optional_unless_the_file_lists_it():
+    assert plan().experiment.generated.optional_checks == ["leader-agreement"]
+    assert plan('expect.checks=["leader-agreement"]').experiment.generated.optional_checks == []
 
 
 def test_a_library_with_a_single_address_gets_packets():
@@ -107,13 +107,13 @@ def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     [
         ("always", 'success = { cluster = { head = "{name}" } }', "all running members recognized n1"),
         ("forgets", 'same = ["me", "cluster.head"]', "n2: n1, n3: none"),
-        ("never", 'success = { "cluster.head" = "{name}" }', "Not applicable: leader-agreed"),
+        ("never", 'success = { "cluster.head" = "{name}" }', "Not applicable: leader-agreement"),
     ],
 )
 def test_followers_that_name_their_leader_must_do_so_in_the_end(tmp_path, rule, comparison, outcome):
     file = write_followers(tmp_path, rule, comparison)
     result = run_one(load_plan(file, seed=1, overrides=[], simulate=False), tmp_path, simulate=False)
-    check = result.verdict.checks.get("leader-agreed")
+    check = result.verdict.checks.get("leader-agreement")
     assert outcome in (check.why if check else " ".join(untested_notes(result.recording)))
     assert (result.verdict.verdict == "pass") == (rule != "forgets")
 
@@ -126,7 +126,7 @@ def test_a_later_fault_cannot_hide_a_follower_that_has_lost_its_leader(tmp_path)
     twice = load_plan(write_followers(tmp_path, "forgets"), seed=1, overrides=overrides, simulate=False)
     checks = run_one(twice, tmp_path, simulate=False).verdict.checks
     assert "n3 did not report the leader" in checks["progress"].why
-    assert "n3: none" in checks["leader-agreed"].why
+    assert "n3: none" in checks["leader-agreement"].why
 
 
 @pytest.mark.processes

@@ -96,7 +96,7 @@ def test_the_example_store_goes_on_after_a_torn_append(tmp_path):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize(
-    ("name", "may_fail"), [("bank", {"ack-truth"}), ("lock", LOCK_CHECKS), ("bank-no-failover", set())]
+    ("name", "may_fail"), [("bank", {"response-matches-outcome"}), ("lock", LOCK_CHECKS), ("bank-no-failover", set())]
 )
 def test_two_primaries_fail_the_checks(run_example, name, may_fail):
     """Which of the checks in `may_fail` fail depends on timing, but at least one must."""

@@ -184,7 +184,7 @@ def test_a_node_that_has_missed_an_election_must_help_with_the_next(bug):
     first, second, *_ = Phases.of(finished.recording).faults
     assert first.row.targets != second.row.targets
     assert second.start_ns <= first.end_ns < second.end_ns
-    assert fails_given_time("majority-goes-on", finished.recording) == (bug != "none")
+    assert fails_given_time("majority-available", finished.recording) == (bug != "none")
 
 
 @pytest.mark.processes

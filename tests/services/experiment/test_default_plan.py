@@ -59,9 +59,9 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
     [
         ("store", "no-mutex", 1, "linearizable"),
         ("store", "early-answer", 1, "linearizable"),
-        ("counter", "early-answer", 1, "counter-current"),
-        ("counter", "retries", 2, "counter-sums"),
-        ("queue", "retries", 2, "single-delivery"),
+        ("counter", "early-answer", 1, "counter-no-stale-reads"),
+        ("counter", "retries", 2, "counter-bounds"),
+        ("queue", "retries", 2, "at-most-once"),
         ("store", "breaker", 2, "progress"),
         ("store", "no-keep-alive", 2, "progress"),
     ],

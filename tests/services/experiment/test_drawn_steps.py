@@ -141,7 +141,7 @@ def test_replicas_get_faults_between_them_unless_their_service_is_left_out():
 @pytest.mark.thorough
 def test_own_faults_give_way_to_the_defaults_of_steps_and_only_a_promise_stays_a_threshold():
     (experiment,) = drawn_experiments(OWN_FAULTS, seeds=[0])
-    assert "leader-replaced" in experiment.expect.checks
+    assert "failover-completes" in experiment.expect.checks
     assert experiment.rate
     assert [threshold.metric for threshold in experiment.expect.thresholds] == ["dual-leader-time"]
 

@@ -83,7 +83,7 @@ def test_a_service_that_is_left_out_gets_no_fault():
     ("operations", "check"),
     [
         ('{ read.get = "/{key}", write.put = "/{key}/{value}" }', "linearizable"),
-        ('{ enqueue.post = "/{value}", dequeue.post = "/" }', "single-delivery"),
+        ('{ enqueue.post = "/{value}", dequeue.post = "/" }', "at-most-once"),
         ('{ pay = { post = "/{id}", retries = 2 } }\n[expect.effects]\npaid.get = "/paid"', "effects"),
     ],
     ids=["key-value", "queue", "own operations with effects"],

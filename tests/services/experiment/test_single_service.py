@@ -74,12 +74,12 @@ def test_the_isolation_level_selects_the_check(kind, options, promised):
         (
             'read = { get = "/total" }\nadd = { post = "/total", body = "{delta}" }',
             "g-counter",
-            ["counter-sums", "counter-current"],
+            ["counter-bounds", "counter-no-stale-reads"],
         ),
         (
             'enqueue = { post = "/queue", body = "{value}" }\ndequeue = { delete = "/queue/first" }',
             "queue",
-            ["total-queue", "single-delivery"],
+            ["total-queue", "at-most-once"],
         ),
         (
             'acquire = { post = "/lock", body = "{owner}" }\nrelease = { delete = "/lock/{owner}" }',
@@ -90,7 +90,7 @@ def test_the_isolation_level_selects_the_check(kind, options, promised):
         (
             'audit = { get = "/accounts" }\ntransfer = { post = "/from/{from}/to/{to}", body = "{amount}" }',
             "bank",
-            ["conservation", "ack-truth", "no-overdraft"],
+            ["conservation", "response-matches-outcome", "no-overdraft"],
         ),
     ],
 )
@@ -101,7 +101,8 @@ def test_the_operations_decide_the_workload_and_its_checks(operations, workload,
 
 
 @pytest.mark.parametrize(
-    ("expect", "checks"), [("", ["unique-ids"]), ('expect = { checks = ["answers"] }', ["answers"])]
+    ("expect", "checks"),
+    [("", ["unique-ids"]), ('expect = { checks = ["well-formed-responses"] }', ["well-formed-responses"])],
 )
 def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expect, checks):
     text = f'name = "mine"\nduration = "1s"\n{expect}\nsystem.command = ["./node"]\nworkload.kind = "unique-ids"'

@@ -1,8 +1,8 @@
 """Checks that an election has settled by the end of a run. `elections.py` checks its rules.
 
-An election has *settled* if there is one leader after the grace period (`LeaderInTheEnd`), and all members know that
-leader (`LeaderAgreed`). These two checks apply to any election algorithm, because they read only the events with which
-nodes claim leadership, name a leader and step down.
+An election has *settled* if there is one leader after the grace period (`EventualLeader`), and all members know that
+leader (`LeaderAgreement`). These two checks apply to any election algorithm, because they read only the events with
+which nodes claim leadership, name a leader and step down.
 
 A correct system may be in the middle of an election at any single instant. So "at the end" means at some moment in a
 short window before the end (`final_window_ns`). If the checks find no such moment, they report *overdue* and not a
@@ -38,7 +38,7 @@ from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 
 
-class LeaderInTheEnd:
+class EventualLeader:
     """After the grace period, there is exactly one leader."""
 
     rank = Rank.PROGRESS
@@ -82,7 +82,7 @@ def _single_leader_until_ns(recording: Recording) -> int:
     return max(ends_ns, default=0)
 
 
-class LeaderAgreed:
+class LeaderAgreement:
     """After the grace period, all running members agree on the leader, and that leader is running.
 
     A service gets this check if its followers name the leader in their response to the `leader` request.

@@ -1,4 +1,4 @@
-"""The check `discarded-for-good`: data that a replica has given up does not come back.
+"""The check `no-resurrected-versions`: data that a replica has given up does not come back.
 
 A replica gives up data in two ways, and reports both:
 
@@ -24,7 +24,7 @@ from chaosctl.recording.events import events_of, incarnation_of, json_key
 from chaosctl.recording.recording import Recording
 
 
-class DiscardedForGood:
+class NoResurrectedVersions:
     """A version that a replica has overwritten or discarded never reappears.
 
     Replicas report their versions of each key (`stored`), and the writes that they discard (`discarded`).

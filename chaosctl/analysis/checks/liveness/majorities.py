@@ -1,4 +1,4 @@
-"""The check `majority-goes-on`: a healthy majority must keep working while a fault lasts.
+"""The check `majority-available`: a healthy majority must keep working while a fault lasts.
 
 The check `progress` does not cover this, because it looks at the system only after all faults have ended.
 
@@ -30,7 +30,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 
 
-class MajorityGoesOn:
+class MajorityAvailable:
     """During a fault, a healthy majority has a leader within `recovery_timeout`, and a store stays available.
 
     A service gets this check if three or more of its nodes are peers, unless it promises `no-failover`. Nodes are

@@ -1,8 +1,8 @@
 """Checks that nodes answer their clients at all, in the right form, and only after their disk has the change.
 
-n1 answers every write of a run without faults, but no read    fails `answers` (see `ignored_requests`)
-n1 answers a read in a form that the workload does not know    fails `answers`
-n1 answers a write, and syncs it to its disk afterwards        fails `durable-answers`
+n1 answers every write of a run without faults, but no read    fails `well-formed-responses` (see `ignored_requests`)
+n1 answers a read in a form that the workload does not know    fails `well-formed-responses`
+n1 answers a write, and syncs it to its disk afterwards        fails `fsync-before-ack`
 """
 
 from chaosctl.analysis.checks.check import Timing
@@ -24,7 +24,7 @@ MIN_IGNORED_REQUESTS = 3
 """`Answers` fails only if one node has ignored at least this many requests."""
 
 
-class Answers:
+class WellFormedResponses:
     """Every node sends a well-formed response to each request that it receives.
 
     chaosctl always checks this for your own nodes. Requests around the time of a fault are exempt, because the node may
@@ -54,7 +54,7 @@ class Answers:
         return report_ignored_requests(recording, ignored, although="no fault explains it")
 
 
-class DurableAnswers:
+class FsyncBeforeAck:
     """A node responds to a request only after it has fsynced everything that the request changed.
 
     Otherwise, a crash could undo what the node has acknowledged. The nodes report this themselves, even without a

@@ -4,7 +4,7 @@ An *outbox* holds the messages that a node has stored but not yet delivered. A *
 aside after too many failed deliveries. It waits for an operator.
 
 For example, a broker acknowledges a message that it has only in memory, and crashes. The sender does not send it again,
-so the consumer never receives it. That fails `acknowledged-messages`, even if a reconciler later repairs the transfer
+so the consumer never receives it. That fails `no-lost-messages`, even if a reconciler later repairs the transfer
 that the message carried.
 
 A message that has not arrived by the end of the grace period is overdue.
@@ -55,10 +55,10 @@ from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
 
 
-class NothingLeft:
+class NoStuckMessages:
     """After the grace period, every message is consumed, withdrawn or dead-lettered.
 
-    A message becomes a dead letter after `tries` failed deliveries. An operator can have it redelivered.
+    A message becomes a dead letter after `max_attempts` failed deliveries. An operator can have it redelivered.
     """
 
     rank = Rank.PROGRESS
@@ -96,7 +96,7 @@ class NothingLeft:
         return passed(with_exception(claim, late_count, "message", "stored too late to check"), **counts)
 
 
-class AcknowledgedMessages:
+class NoLostMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
     anomaly = Anomaly("message lost", counted_as=("lost-writes",), is_main=False)
@@ -161,8 +161,8 @@ def _held_message_advice(recording: Recording) -> str:
 
 
 def _find_excess_delivery(recording: Recording) -> Redelivered | None:
-    """Find a message that was delivered more often than `tries` allows."""
-    limit = recording.info.int_option("tries")
+    """Find a message that was delivered more often than `max_attempts` allows."""
+    limit = recording.info.int_option("max_attempts")
     if limit is None:
         return None
     # `nth` counts the failed attempts. With a limit of 3, a delivery after 3 of them is one too many.

@@ -1,4 +1,4 @@
-"""The check `ack-truth`: a transfer takes effect if its client got an acknowledgement, and never if it was refused.
+"""Checks that a transfer takes effect if its client got an acknowledgement, and never if it was refused.
 
 The nodes of built-in patterns report their transactions, and the check compares these with the requests of clients.
 A request has no transaction ID, so the check groups both by their *legs*, the changes by account. To move 5 from a0 to
@@ -58,7 +58,7 @@ from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
 
 
-class AckTruth:
+class ResponseMatchesOutcome:
     """An acknowledged transfer or order takes effect, and a rejected one never does.
 
     For example, the check fails if a client is told that its transfer was rejected, but the money moves. If the nodes

@@ -1,4 +1,4 @@
-"""The check `refusals-justified`, which catches a system that stays consistent by refusing valid requests.
+"""The check `no-spurious-aborts`, which catches a system that stays consistent by refusing valid requests.
 
 While a request is in progress, concurrent transactions may or may not count towards a balance. That gives a lower and
 an upper bound. A refusal is wrong if no balance between these bounds explains it.
@@ -40,10 +40,10 @@ from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.support.units import END_OF_TIME
 
 
-class RefusalsJustified:
+class NoSpuriousAborts:
     """A transfer or order is rejected only if the accounts do not allow it.
 
-    A rejection requires an account with insufficient funds or stock, or one that would exceed the option `limit`.
+    A rejection requires an account with insufficient funds or stock, or one that would exceed the option `max_balance`.
     Requests that were aborted for other reasons, such as a locked account, do not count.
     """
 
@@ -115,7 +115,7 @@ def _answered_ns(call: Call) -> int:
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
     """Return whether the request could have overdrawn an account, or raised one above the limit."""
     arguments = call.invoked.value
-    limit = recording.info.int_option("limit") or math.inf
+    limit = recording.info.int_option("max_balance") or math.inf
     amount_by_account = dict(legs_of(call))
     if "guarantor" in arguments:  # This account does not change, but it must cover the amount too.
         amount_by_account[arguments["guarantor"]] = -arguments["amount"]

@@ -1,4 +1,4 @@
-"""The check `monotone-states`: transactions and messages follow the state table of their pattern.
+"""The check `valid-transitions`: transactions and messages follow the state table of their pattern.
 
 A state is an event's name, followed by its decision if it has one: "prepared", "decided abort". A *compensation* is a
 transaction that undoes an earlier one, and its states end with "back": "committed back".
@@ -29,7 +29,7 @@ from chaosctl.recording.events import group_by_node, node_events
 from chaosctl.recording.recording import Recording
 
 
-class MonotoneStates:
+class ValidTransitions:
     """A transaction only moves forward: no confirm after a cancel, and only one terminal state.
 
     The pattern declares the order (`states`). An earlier state may reappear if a disk lost the later one.

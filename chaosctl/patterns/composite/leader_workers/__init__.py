@@ -57,12 +57,12 @@ LEADER_WORKERS = Pattern(
     workloads=("tasks",),
     checks=(
         "no-task-lost",
-        "one-effect-a-task",
-        "obedience",
+        "idempotency",
+        "worker-fencing",
         "election-safety",
-        "one-leader-serves",
-        "manual-means-manual",
-        "recovery-point",
+        "fencing",
+        "no-automatic-failover",
+        "no-lost-tasks-on-failover",
     ),
     work_fields=("task",),
     key_steps={
@@ -71,7 +71,7 @@ LEADER_WORKERS = Pattern(
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,
-    cost_metrics={"failover-time": "until a node became leader", "tasks-repeated": ""},
+    cost_metrics={"failover-time": "until a node became leader", "duplicate-executions": ""},
     options=LeaderWorkersOptions,
     placement=place_roles,
     leader_event="became_leader",
@@ -83,7 +83,7 @@ LEADER_WORKERS = Pattern(
         "system.options.standby": ["hot", "cold"],
         "system.options.detector": ["fixed", "phi-accrual"],
         "system.options.batch": [1, 4],
-        "system.options.assign_cost": ["0s", "2ms"],
+        "system.options.assign_time": ["0s", "2ms"],
     },
     failover_quorum=majority,
     quorum_role="arbiter",
@@ -91,8 +91,8 @@ LEADER_WORKERS = Pattern(
     game=(
         "system.nodes=4",
         "system.options.standby=cold",
-        "system.options.switch=manual",
-        "system.options.heartbeat=50ms",
+        "system.options.failover=manual",
+        "system.options.heartbeat_interval=50ms",
         "workload.timeout=500ms",
     ),
     challenge=Challenge(
@@ -104,7 +104,7 @@ LEADER_WORKERS = Pattern(
     client_card=fate_of_tasks,
     remedies={
         "with a hot standby": Remedy(["system.options.standby=hot"]),
-        "with automatic failover": Remedy(["system.options.switch=automatic"], automates=["promote"]),
-        "with both": Remedy(["system.options.standby=hot", "system.options.switch=automatic"], automates=["promote"]),
+        "with automatic failover": Remedy(["system.options.failover=automatic"], automates=["promote"]),
+        "with both": Remedy(["system.options.standby=hot", "system.options.failover=automatic"], automates=["promote"]),
     },
 )

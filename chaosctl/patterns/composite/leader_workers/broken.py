@@ -30,10 +30,10 @@ class UnfencedTable(TaskTable):
         return held.task in self.entries and held.run != self.entries[held.task].run
 
 
-class TakesTwice(Supervisor):
+class NotIdempotent(Supervisor):
     """Counts every reported run of a task. If a worker was only slow, its task counts twice."""
 
-    violates = "one-effect-a-task"
+    violates = "idempotency"
 
     def read_table(self) -> TaskTable:
         return UnfencedTable(self.store)
@@ -42,16 +42,16 @@ class TakesTwice(Supervisor):
 class SwitchesByItself(Supervisor):
     """Fails over when the leader is unresponsive, although only an operator may order this."""
 
-    violates = "manual-means-manual"
+    violates = "no-automatic-failover"
 
     def may_switch(self) -> bool:
         return True
 
 
-class IgnoresEpochs(Worker):
+class NoFencing(Worker):
     """Workers accept tasks from any leader. They run late tasks of a stale leader."""
 
-    violates = "obedience"
+    violates = "worker-fencing"
 
     def is_over(self, epoch: int) -> bool:  # noqa: ARG002 (the bug)
         return False
@@ -59,7 +59,7 @@ class IgnoresEpochs(Worker):
 
 BROKEN: dict[str, type[Role]] = {
     "volatile-tasks": TableInMemory,
-    "takes-twice": TakesTwice,
+    "not-idempotent": NotIdempotent,
     "manual-auto": SwitchesByItself,
-    "no-epoch": IgnoresEpochs,
+    "no-fencing": NoFencing,
 }

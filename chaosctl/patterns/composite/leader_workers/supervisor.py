@@ -62,7 +62,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         """Restart with the table that was synced. The last leader tries to lead again, the others stand by."""
         self.table = self.read_table()
         self.epoch: int = self.store.get("epoch", int, 0)
-        is_first_leader = self.node_id == self.placement["supervisor"][0] and self.options.switch != "election"
+        is_first_leader = self.node_id == self.placement["supervisor"][0] and self.options.failover != "election"
         self.has_led: bool = self.store.get("has-led", bool, is_first_leader)  # It was the last leader.
 
         # Only a cold standby must `load` before it leads. For the last leader, that time is part of its downtime.
@@ -81,7 +81,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         is_standby = self.leader_term is None and not self.has_led
         done = {task for task, entry in self.table.entries.items() if entry.is_done}
         return {
-            "standby": f"{self.options.standby}, {self.options.switch} failover" if is_standby else None,
+            "standby": f"{self.options.standby}, {self.options.failover} failover" if is_standby else None,
             "tasks": Log(
                 "task/", Entry, lambda it: "done" if it.is_done else it.worker, lambda it: it.fence.epoch, done
             ),
@@ -159,7 +159,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         """Try to lead when there is a reason."""
         while True:
             # The pause varies, so that several standbys do not try at the same moment.
-            await self.sleep(self.options.heartbeat * self.random.uniform(0.75, 1.25))
+            await self.sleep(self.options.heartbeat_interval * self.random.uniform(0.75, 1.25))
             if self.leader_term is not None:
                 continue
             reason = self.reason_to_lead()
@@ -173,7 +173,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
     async def load(self) -> None:
         """Take the time that a cold standby needs to start its service, and to read its checkpoint."""
         self.emit(Loading(tasks=len(self.table.entries)))
-        await self.sleep(self.options.start_cost + len(self.table.entries) / LOADED_TASKS_PER_S)
+        await self.sleep(self.options.startup_time + len(self.table.entries) / LOADED_TASKS_PER_S)
         self.is_loaded = True
 
     def reason_to_lead(self) -> Reason | None:
@@ -184,11 +184,11 @@ class Supervisor(Role[LeaderWorkersOptions]):
             return "operator"
         if not self.suspicion.is_suspected() or not self.may_switch():
             return None
-        return "election" if self.options.switch == "election" else "detector"
+        return "election" if self.options.failover == "election" else "detector"
 
     def may_switch(self) -> bool:
         """Return whether this node may take over from a silent leader without an operator's order."""
-        return self.options.standby != "none" and self.options.switch != "manual"
+        return self.options.standby != "none" and self.options.failover != "manual"
 
     operator_commands = {"promote": {}}
     handover_commands = ("promote",)
@@ -203,7 +203,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
     async def ask_to_lead(self, reason: Reason) -> None:
         """Try to win a new epoch, and lead it."""
         if reason == "election":  # All supervisors may try. Random pauses make it likely that one is alone.
-            await self.sleep(self.random.uniform(0, self.options.suspect))
+            await self.sleep(self.random.uniform(0, self.options.failure_timeout))
             if self.reason_to_lead() != reason:
                 return
         self.survey_count += 1
@@ -299,7 +299,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
 
 
 POLLS_PER_RETRY = 10
-"""How often a candidate looks for new answers within the time `retry`."""
+"""How often a candidate looks for new answers within the time `retry_interval`."""
 
 
 class Candidacy:
@@ -346,9 +346,9 @@ class Candidacy:
     async def wait_for_majority(self, answers: Sized) -> None:
         """Wait until a majority of the arbiters has answered, or until a silent leader would be suspected."""
         supervisor = self.supervisor
-        deadline = supervisor.clock.now() + supervisor.options.suspect
+        deadline = supervisor.clock.now() + supervisor.options.failure_timeout
         while len(answers) < supervisor.quorum() and supervisor.clock.now() < deadline:
-            await supervisor.sleep(supervisor.options.retry / POLLS_PER_RETRY)
+            await supervisor.sleep(supervisor.options.retry_interval / POLLS_PER_RETRY)
 
     def is_leader_wanted(self) -> bool:
         """Return whether a majority has answered the survey and, if silence is the reason, misses the leader too."""

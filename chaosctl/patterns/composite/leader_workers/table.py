@@ -122,7 +122,7 @@ class Schedule:
         """Start the timeout of a task. It allows for the task's own work, and `discount_backlog` for that of others."""
         now = self.clock.now()
         timeout = self.backoffs.setdefault(task, Backoff(self.role, "task_timeout")).next_wait()
-        self.running[task] = RunningTask(worker, now, timeout, deadline=now + self.options.work + timeout)
+        self.running[task] = RunningTask(worker, now, timeout, deadline=now + self.options.task_time + timeout)
         self.assigned_at[worker, task] = now
 
     def discount_backlog(self, task: int, worker: str) -> None:
@@ -131,7 +131,7 @@ class Schedule:
         A fixed timeout would fail under load. With 30 tasks of 10 ms at one worker, the last waits 300 ms, and would
         miss a timeout of 150 ms. The leader would assign it again, and the first result would no longer count. That
         adds work, so the backlog would never end. A queued task counts for the time since the previous result, and
-        not just for `work`, because the fsyncs of a long backlog add up too.
+        not just for `task_time`, because the fsyncs of a long backlog add up too.
         """
         assigned_at = self.assigned_at.pop((worker, task), None)
         if assigned_at is None:  # The worker has repeated its result.
@@ -140,7 +140,7 @@ class Schedule:
         previous_at = self.reported_at.get(worker, -math.inf)
         self.reported_at[worker] = now
         was_queued = assigned_at < previous_at
-        began_at = previous_at if was_queued else now - self.options.work
+        began_at = previous_at if was_queued else now - self.options.task_time
         for other in self.running.values():
             # An assignment may overtake another, but not by a whole timeout. Then the other one is lost, and must
             # become late even if the worker is always busy.

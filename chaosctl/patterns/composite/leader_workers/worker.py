@@ -100,7 +100,7 @@ class Worker(Role[LeaderWorkersOptions]):
         while self.jobs:
             task, job = next(iter(self.jobs.items()))
             self.emit(Started(epoch=job.epoch, task=task))
-            await self.sleep(self.options.work)
+            await self.sleep(self.options.task_time)
             if self.jobs[task] is not job:
                 continue  # It was assigned again while it ran: start over with the new fence.
 

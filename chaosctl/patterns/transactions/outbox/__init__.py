@@ -7,8 +7,8 @@ accounts and writes this row in one local transaction too. No node waits with lo
 transactions the money is on no account, and every audit can see this.
 
 A transfer has two steps. An order has three: the payment, the stock, the sale. Each receiver puts a message for the
-next step into its own outbox. If a receiver refuses a step, for example because of `limit`, a message that undoes the
-earlier steps goes back the same way. So "ok" to a client means that the request will be carried out or undone.
+next step into its own outbox. If a receiver refuses a step, for example because of `max_balance`, a message that undoes
+the earlier steps goes back the same way. So "ok" to a client means that the request will be carried out or undone.
 
 D. Pritchett, "BASE: an ACID alternative" (2008), sections "A local message queue" and "Idempotence". Messages may be
 lost, late, doubled or out of order, and a node comes back from a crash with what it synced. A transfer is complete in
@@ -28,8 +28,8 @@ from chaosctl.patterns.client_cards import sum_of_accounts
 from chaosctl.patterns.transactions import accounts
 from chaosctl.patterns.transactions.events import Absorbed, BranchCommitted, Compensated, MessageStored
 from chaosctl.patterns.transactions.outbox.broker import Broker
+from chaosctl.patterns.transactions.outbox.participant import Participant
 from chaosctl.patterns.transactions.outbox.protocol import Deliver, Delivered, OutboxOptions, Publish, Push, StepRefused
-from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 
 def ignored_duplicates(played: Played) -> Iterator[CardLine]:
@@ -51,48 +51,46 @@ WALKTHROUGH = Walkthrough(
             "producer",
             "receiving the request",
             "its local commit",
-            {"point": "resource-manager.local:pre"},
+            {"point": "participant.local:pre"},
             is_suggested=True,
         ),
         CrashStep(
             "producer",
             "its local commit",
             "responding to the client",
-            {"point": "resource-manager.local:post"},
+            {"point": "participant.local:post"},
             is_suggested=True,
         ),
         CrashStep(
             "producer",
             "responding to the client",
             "sending the message",
-            {"point": "resource-manager.send.deliver:pre"},
+            {"point": "participant.send.deliver:pre"},
         ),
-        CrashStep(
-            "producer", "sending the message", "the acknowledgement", {"point": "resource-manager.send.deliver:post"}
-        ),
+        CrashStep("producer", "sending the message", "the acknowledgement", {"point": "participant.send.deliver:post"}),
         CrashStep(
             "consumer",
             "receiving the message",
             "its local commit",
-            {"point": "resource-manager.consume:pre"},
+            {"point": "participant.consume:pre"},
             is_suggested=True,
         ),
         CrashStep(
             "consumer",
             "its local commit",
             "acknowledging the message",
-            {"point": "resource-manager.consume:post"},
+            {"point": "participant.consume:post"},
             is_suggested=True,
         ),
-        CrashStep("consumer", "acknowledging the message", "", {"point": "resource-manager.reply.delivered:post"}),
+        CrashStep("consumer", "acknowledging the message", "", {"point": "participant.reply.delivered:post"}),
         CrashStep(
             "producer",
             "the acknowledgement",
             "marking the message as sent",
-            {"point": "resource-manager.mark:pre"},
+            {"point": "participant.mark:pre"},
             is_suggested=True,
         ),
-        CrashStep("producer", "marking the message as sent", "", {"point": "resource-manager.mark:post"}),
+        CrashStep("producer", "marking the message as sent", "", {"point": "participant.mark:post"}),
     ),
     outcome=accounts.transfer_outcome,
     reactions={
@@ -106,25 +104,25 @@ WALKTHROUGH = Walkthrough(
 OUTBOX = Pattern(
     name="outbox",
     summary="Transactional outbox (local message table): one local transaction saves a transfer and its message",
-    roles=AlwaysResponding({"resource-manager": ResourceManager, "broker": Broker}),
+    roles=AlwaysResponding({"participant": Participant, "broker": Broker}),
     workloads=("bank", "order"),
     checks=(
         "eventual-atomicity",
-        "acks-settled",
-        "nothing-left",
-        "single-effect",
+        "response-matches-acceptance",
+        "no-stuck-messages",
+        "idempotency",
         "conservation",
         "no-overdraft",
-        "reconciles-exactly",
-        "monotone-states",
+        "reconciliation",
+        "valid-transitions",
         "local-conservation",
-        "refusals-justified",
+        "no-spurious-aborts",
     ),
     work_fields=("gid", "message"),
     walkthrough=WALKTHROUGH,
     key_steps={
         MessageStored: {
-            "resource-manager": "inserts a message into its outbox",
+            "participant": "inserts a message into its outbox",
             "broker": "saves the message in its queue",
         },
         BranchCommitted: "commits its local transaction",
@@ -136,7 +134,6 @@ OUTBOX = Pattern(
         Compensated: "has compensated its step",
         Delivered: "acknowledged: the sender can stop retrying",
     },
-    target_words={"participant": "resource-manager"},
     cost_metrics={
         "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of reads saw a partial transfer",
@@ -147,10 +144,10 @@ OUTBOX = Pattern(
     options=OutboxOptions,
     optional_roles=("broker",),
     single_node_roles=("broker",),
-    multi_node_roles=("resource-manager",),
+    multi_node_roles=("participant",),
     dedicated_role="broker",
-    serving_role="resource-manager",
-    database_role="resource-manager",
+    serving_role="participant",
+    database_role="participant",
     grace=2.0,
     broken=Variants("chaosctl.patterns.transactions.outbox.broken:BROKEN"),
     states={
@@ -161,7 +158,7 @@ OUTBOX = Pattern(
         "committed back": (),
     },
     tolerates=CRASH_RECOVERY,
-    swarm={**accounts.SWARM, "system.options.limit": [0, 45]},
+    swarm={**accounts.SWARM, "system.options.max_balance": [0, 45]},
     game=(*accounts.GAME, "system.nodes=2"),
     challenge=Challenge(
         "Get a message delivered twice, and see whether it pays twice.",
@@ -171,5 +168,5 @@ OUTBOX = Pattern(
         message="delivered",
     ),
     client_card=ignored_duplicates,
-    remedies={"without the inbox": Remedy(["system.broken=no-dedup"])},
+    remedies={"without the inbox": Remedy(["system.broken=not-idempotent"])},
 )

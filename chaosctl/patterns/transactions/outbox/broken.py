@@ -1,11 +1,11 @@
 """Broken variants: common bugs with a local message table; each overrides one step of its role."""
 
 from chaosctl.node.role import Role, Transaction
+from chaosctl.patterns.transactions.outbox.participant import Participant
 from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage
-from chaosctl.patterns.transactions.outbox.resource_manager import ResourceManager
 
 
-class SendsBeforeCommit(ResourceManager):
+class SendsBeforeCommit(Participant):
     """Sends the message before the transfer is on disk. After a crash, only one of them exists."""
 
     violates = "eventual-atomicity"
@@ -16,16 +16,16 @@ class SendsBeforeCommit(ResourceManager):
         await super().enqueue(transaction, message)
 
 
-class IgnoresInbox(ResourceManager):
+class NotIdempotent(Participant):
     """Does not deduplicate messages. A redelivered message is applied again."""
 
-    violates = "single-effect"
+    violates = "idempotency"
 
     async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
-class MarksFirst(ResourceManager):
+class MarksFirst(Participant):
     """Marks a message as sent before it sends it. If the message is lost, only reconciliation resends it."""
 
     violates = "eventual-atomicity"
@@ -36,7 +36,7 @@ class MarksFirst(ResourceManager):
         await self.hand_over(message)
 
 
-class KeepsTheMoney(ResourceManager):
+class KeepsTheMoney(Participant):
     """Rejects a transfer without telling the sender. The money is lost."""
 
     violates = "eventual-atomicity"
@@ -47,7 +47,7 @@ class KeepsTheMoney(ResourceManager):
 
 BROKEN: dict[str, type[Role]] = {
     "send-before-commit": SendsBeforeCommit,
-    "no-dedup": IgnoresInbox,
+    "not-idempotent": NotIdempotent,
     "mark-first": MarksFirst,
     "no-compensation": KeepsTheMoney,
 }

@@ -4,7 +4,7 @@
            <-Published-        <-Consumed-
 
 The sender has committed before its relay publishes. So while the broker is down, clients are still served, and their
-messages wait in the message table. The producer of a message transaction must refuse them during that time.
+messages wait in the message table. The producer of a transactional message must refuse them during that time.
 """
 
 from typing import Any
@@ -47,7 +47,7 @@ class Broker(RedeliveringBroker[OutboxOptions]):
     async def on_publish(self, publish: Publish) -> None:
         """Save a message, confirm it when it is on disk, and deliver it."""
         self.hear(publish.src)
-        receiver = publish.message.receiver(self.placement["resource-manager"])
+        receiver = publish.message.receiver(self.placement["participant"])
         queued = QueuedMessage(publish.src, receiver, publish.message)
         is_new = not self.is_queued(queued.name)
         if is_new:

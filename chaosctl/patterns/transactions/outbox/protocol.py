@@ -317,15 +317,15 @@ class OutboxOptions(AccountOptions, frozen=True):
     acknowledges them ("always").
     """
 
-    limit: int = 0
+    max_balance: int = 0
     """Highest balance of an account. If a transfer would exceed it, the money is refunded. 0 means no limit."""
-    poll: Interval = 0.02
+    poll_interval: Interval = 0.02
     """How often a node reads its message table."""
-    retry: Retry = 0.1
+    retry_interval: Retry = 0.1
     """Time until an unacknowledged message is retried."""
-    tries: int = 5
+    max_attempts: int = 5
     """Attempts after which a message is left to reconciliation."""
-    reconcile: Interval = 0.5
+    reconcile_interval: Interval = 0.5
     """How often nodes compare sent and received messages."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
     """How long a node waits for the response to a request that it forwards."""
@@ -335,9 +335,9 @@ class OutboxOptions(AccountOptions, frozen=True):
     @property
     def reconcile_timeout(self) -> float:
         """How long reconciliation waits for another node, in seconds."""
-        return 2 * self.retry
+        return 2 * self.retry_interval
 
     @property
     def transit_timeout(self) -> float:
         """How long a message that a broker has acknowledged may take before it counts as missing, in seconds."""
-        return 10 * self.retry
+        return 10 * self.retry_interval

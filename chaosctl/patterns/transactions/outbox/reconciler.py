@@ -103,7 +103,7 @@ class Reconciler:
         self.role = role
         self.database = role.database
         self.options = role.options
-        self.holders = role.placement["resource-manager"]
+        self.holders = role.placement["participant"]
         self.clock = ForwardClock(role)
         self.missing_since: dict[str, float] = {}  # When a receipt was first found missing, by gid.
         self.ledgers = [Ledger(peer) for peer in self.holders if peer != role.node_id]
@@ -112,13 +112,13 @@ class Reconciler:
     async def run_forever(self) -> None:
         """Reconcile from time to time."""
         while True:
-            await self.role.sleep(self.options.reconcile)
+            await self.role.sleep(self.options.reconcile_interval)
             await self.run()
 
     async def run(self) -> None:
         """Compare with each other node, and repair."""
         while self.is_running:  # An operator can start a second run, which would update the ledgers out of order.
-            await self.role.sleep(self.options.poll)
+            await self.role.sleep(self.options.poll_interval)
         self.is_running = True
         try:
             for ledger in self.ledgers:

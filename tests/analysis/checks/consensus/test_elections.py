@@ -45,7 +45,7 @@ def test_evidence_shows_both_leaders():
     ],
 )
 def test_one_vote_per_term(events, verdict):
-    assert RecordingBuilder(events).check("one-vote-a-term").result == verdict
+    assert RecordingBuilder(events).check("one-vote-per-term").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -63,17 +63,17 @@ def test_one_vote_per_term(events, verdict):
     ],
 )
 def test_terms_grow_across_restarts(events, verdict):
-    assert RecordingBuilder(events).check("terms-grow").result == verdict
+    assert RecordingBuilder(events).check("monotonic-terms").result == verdict
 
 
 def test_resent_vote_is_no_decrease():
     run = RecordingBuilder("n1 voted term=1 candidate=n1; n1/1 voted term=2 candidate=n2").resend_event(0)
-    assert run.check("terms-grow").result == "pass"
+    assert run.check("monotonic-terms").result == "pass"
 
 
 def test_vote_that_arrives_after_a_restart_is_no_decrease():
     run = RecordingBuilder("n1/1 voted term=2 candidate=n2; n1 voted term=1 candidate=n1")
-    assert run.check("terms-grow").result == "pass"
+    assert run.check("monotonic-terms").result == "pass"
 
 
 @pytest.mark.parametrize(
@@ -94,28 +94,28 @@ def test_vote_that_arrives_after_a_restart_is_no_decrease():
     ],
 )
 def test_leader_needs_a_quorum(events, verdict):
-    assert RecordingBuilder(events).check("quorum-backed").result == verdict
+    assert RecordingBuilder(events).check("elected-by-quorum").result == verdict
 
 
 def test_repeated_vote_counts_once():
     run = RecordingBuilder("n1 voted term=1 candidate=n1; n1/1 voted term=1 candidate=n1; n1 became_leader term=1")
-    assert run.resend_event(0).check("quorum-backed").result == "fail"
+    assert run.resend_event(0).check("elected-by-quorum").result == "fail"
 
 
 def test_votes_of_non_members_do_not_count():
     events = "n1 voted term=1 candidate=n1; n4 voted term=1 candidate=n1; n1 became_leader term=1"
     run = RecordingBuilder(events, nodes=4, quorum=2, placement={"voter": ("n1", "n2", "n3")})
-    assert run.check("quorum-backed").result == "fail"
+    assert run.check("elected-by-quorum").result == "fail"
 
 
 def test_votes_are_not_counted_without_a_quorum_size():
-    assert RecordingBuilder("n1 became_leader term=1", quorum=None).check("quorum-backed").result == "unknown"
+    assert RecordingBuilder("n1 became_leader term=1", quorum=None).check("elected-by-quorum").result == "unknown"
 
 
 def test_votes_are_not_counted_in_an_incomplete_recording():
     incomplete = RecordingBuilder("n1 became_leader term=1")
     incomplete.complete = False
-    assert incomplete.check("quorum-backed").result == "unknown"
+    assert incomplete.check("elected-by-quorum").result == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -130,12 +130,12 @@ def test_votes_are_not_counted_in_an_incomplete_recording():
     ],
 )
 def test_clients_never_see_an_old_leader(answers, verdict):
-    assert _parse_leader_queries(answers).check("one-effective-leader").result == verdict
+    assert _parse_leader_queries(answers).check("fencing").result == verdict
 
 
 def test_refusals_are_not_answers():
     run = RecordingBuilder().call("who-leads", 0, 10, "fail:temporarily-unavailable").call("who-leads", 20, None)
-    assert run.check("one-effective-leader").result == "unknown"
+    assert run.check("fencing").result == "unknown"
 
 
 LEADER_EVENTS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
@@ -159,11 +159,11 @@ LEADER_EVENTS = {"leader_event": "became_leader", "stepped_down_event": "stepped
     ],
 )
 def test_one_leader_at_the_end(events, verdict):
-    assert RecordingBuilder(events, **LEADER_EVENTS).check("leader-in-the-end").result == verdict
+    assert RecordingBuilder(events, **LEADER_EVENTS).check("eventual-leader").result == verdict
 
 
 def test_unknown_without_leader_event():
-    assert RecordingBuilder("n1 became_leader term=1").check("leader-in-the-end").result == "unknown"
+    assert RecordingBuilder("n1 became_leader term=1").check("eventual-leader").result == "unknown"
 
 
 def _parse_leader_queries(answers: str) -> RecordingBuilder:
@@ -195,7 +195,7 @@ ALL_FOLLOW_N3 = "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 le
     ],
 )
 def test_members_agree_on_a_running_leader(events, verdict):
-    assert RecordingBuilder(events, **LEADER_EVENTS).check("leader-agreed").result == verdict
+    assert RecordingBuilder(events, **LEADER_EVENTS).check("leader-agreement").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_minority_does_not_serve(query, groups, verdict):
     start_ms, end_ms, node = query
     run = RecordingBuilder().fault(1000, 2000, groups=groups)
     run.call("who-leads", start_ms, end_ms, node=node)
-    assert run.check("minority-silent").result == verdict
+    assert run.check("quorum-required").result == verdict
 
 
 @pytest.mark.parametrize(("node", "verdict"), [("n1", "pass"), ("n3", "fail")])
@@ -222,13 +222,13 @@ def test_tie_breaker_decides_between_halves(node, verdict):
     run = RecordingBuilder(nodes=4, options={"tie_breaker": "n2"})
     run.fault(1000, 2000, groups=[["n1", "n2"], ["n3", "n4"]])
     run.call("who-leads", 1100, 1150, node=node).call("who-leads", 1200, 1250, "fail:abort", node="n3")
-    assert run.check("minority-silent").result == verdict
+    assert run.check("quorum-required").result == verdict
 
 
 def test_the_size_of_a_minority_counts_only_voters():
     run = RecordingBuilder(nodes=5, members=("n1", "n2", "n3")).call("who-leads", 1100, 1150, node="n4")
     run.fault(1000, 2000, groups=[["n1", "n4", "n5"], ["n2", "n3"]])
-    assert run.check("minority-silent").why.endswith("had no majority (1 of 3 voters).")
+    assert run.check("quorum-required").why.endswith("had no majority (1 of 3 voters).")
 
 
 def test_followers_reveal_a_second_leader():
@@ -238,7 +238,7 @@ def test_followers_reveal_a_second_leader():
 
 def test_grants_grow_across_restarts():
     run = RecordingBuilder("n1 granted term=9 candidate=n2; n1/1 granted term=5 candidate=n3")
-    assert run.check("terms-grow").result == "fail"
+    assert run.check("monotonic-terms").result == "fail"
 
 
 @pytest.mark.parametrize(
@@ -252,4 +252,4 @@ def test_leader_has_committed_entries(leader, behind, verdict):
 
 def test_each_role_has_its_own_terms():
     run = RecordingBuilder("n1 granted term=9 candidate=n2; n1 became_leader term=5")
-    assert run.check("terms-grow").result == "pass"
+    assert run.check("monotonic-terms").result == "pass"

@@ -21,7 +21,7 @@ QUITS = f"stepped_down term=0 within_ns={100 * MS}"
     ],
 )
 def test_a_failed_leader_must_get_a_successor(run, verdict):
-    assert run.check("leader-replaced").result == verdict
+    assert run.check("failover-completes").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_a_failed_leader_must_get_a_successor(run, verdict):
 def test_only_the_repetition_of_a_missed_failover_counts(later, verdict):
     run = polled(f"@1500 n1 {QUITS}; @3100 n1 {LEADS}; {later}", 3000)
     run.fault(7000, 9000, name="again", targets=["n1"], keys={"until": "takeover"})
-    assert run.check("leader-replaced").result == verdict
+    assert run.check("failover-completes").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -105,11 +105,11 @@ def test_a_term_that_may_lag_behind_the_role_is_explained(events, verdict, may_l
 
 
 def test_a_leader_that_hangs_does_not_lead_in_the_end():
-    assert polled("@2000 n1 leader_silent", 3000).check("leader-in-the-end").result == "fail"
-    assert polled("@2000 n1 leader_silent; @3000 n1 leader_confirmed", 3000).check("leader-in-the-end").result == "pass"
+    assert polled("@2000 n1 leader_silent", 3000).check("eventual-leader").result == "fail"
+    assert polled("@2000 n1 leader_silent; @3000 n1 leader_confirmed", 3000).check("eventual-leader").result == "pass"
 
 
-@pytest.mark.parametrize("check", ["election-safety", "terms-grow"])
+@pytest.mark.parametrize("check", ["election-safety", "monotonic-terms"])
 def test_checks_of_terms_have_no_result_without_terms(check):
     assert polled(f"@2000 n2 {LEADS}", 3000).check(check).result == "unknown"
 

@@ -33,12 +33,12 @@ def with_writes(*writes: tuple[int, int]) -> RecordingBuilder:
     ],
 )
 def test_writes_follow_token_order(writes, verdict):
-    assert with_writes(*writes).check("one-effective-leader").result == verdict
+    assert with_writes(*writes).check("fencing").result == verdict
 
 
 def test_unanswered_writes_count():
     run = with_writes((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
-    result = run.check("one-effective-leader")
+    result = run.check("fencing")
     assert result.result == "fail"
     assert [item.text.partition(",")[0] for item in result.evidence] == [
         "the resource accepted write 2 of n2 with token 12",
@@ -85,7 +85,7 @@ def test_unanswered_writes_count():
     ],
 )
 def test_leases_do_not_overlap(events, verdict):
-    assert RecordingBuilder(events).check("leases-disjoint").result == verdict
+    assert RecordingBuilder(events).check("no-overlapping-leases").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -107,7 +107,7 @@ def test_a_lease_expires_by_the_clock_of_its_holder(drifts, expiry_ms, after_exp
     run.events(f"@{expiry_ms + after_expiry_ms} n2 became_leader term=6 at_most=0.4")
     for node, from_ms, to_ms, drift in drifts:
         run.fault(from_ms, to_ms, kind="clock", keys={"target": node, "drift": drift}, targets=(node,))
-    assert run.check("leases-disjoint").result == verdict
+    assert run.check("no-overlapping-leases").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -116,4 +116,4 @@ def test_a_lease_expires_by_the_clock_of_its_holder(drifts, expiry_ms, after_exp
 def test_only_a_delay_during_a_lease_or_one_duration_before_it_explains_an_overlap(delay_at_ms, verdict):
     """The leases overlap by 90 ms, which is exactly what a delay of 30 ms can explain."""
     run = RecordingBuilder("@5000 n1 became_leader term=5 at_most=0.4; @5310 n2 became_leader term=6 at_most=0.4")
-    assert run.events(machine_busy((delay_at_ms, 30))).check("leases-disjoint").result == verdict
+    assert run.events(machine_busy((delay_at_ms, 30))).check("no-overlapping-leases").result == verdict

@@ -32,7 +32,7 @@ B = '{"client":"c2","number":1}'
     ],
 )
 def test_nodes_apply_the_same_commands(events, verdict):
-    assert RecordingBuilder(events).check("log-agreement").result == verdict
+    assert RecordingBuilder(events).check("state-machine-safety").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_premature_commit_fails(copies, verdict):
     assert run.check("leader-completeness").result == verdict
 
 
-@pytest.mark.parametrize("check", ["leader-completeness", "quorum-backed"])
+@pytest.mark.parametrize("check", ["leader-completeness", "elected-by-quorum"])
 @pytest.mark.parametrize(
     ("change", "backers", "verdict"),
     [

@@ -1,4 +1,4 @@
-"""`leader-agreed` for a polled service. n1 leads first, a fault lasts from 1 s to 2 s, and the run ends at 10 s."""
+"""`leader-agreement` for a polled service. n1 leads first, a fault lasts from 1 s to 2 s, and the run ends at 10 s."""
 
 import json
 
@@ -17,7 +17,7 @@ def agreement(events):
     info = {"leader_event": "became_leader", "stepped_down_event": "stepped_down", "has_leader_request": True}
     events = f"@0 n1 became_leader term=0; {says('n1', 'n1')} {events}"
     run = RecordingBuilder(events, subject_kind="service", recovery_timeout_ns=4000 * MS, **info)
-    return run.fault(1000, 2000).check("leader-agreed")
+    return run.fault(1000, 2000).check("leader-agreement")
 
 
 HEALTHY = says("n2", "n1") + says("n3", "n1")

@@ -20,7 +20,7 @@ def task_run(events: str = "", answers: str = "", audits: str = "", **info_field
     The answer `1:a` says that run "a" completed task 1, and `1` alone is indeterminate.
     An audit lists such pairs, as in `1:a,2:b`, or is empty: `-`.
     """
-    run = RecordingBuilder(events, **info_fields)
+    run = RecordingBuilder(events, workload="tasks", **info_fields)
     for position, answer in enumerate(answers.split(), start=1):
         task, _, run_id = answer.partition(":")
         outcome = "ok" if run_id else "info"
@@ -63,7 +63,7 @@ def test_accepted_tasks_are_done(events, answers, audits, verdict):
     ],
 )
 def test_one_run_counts_per_task(events, answers, audits, verdict):
-    assert task_run(events, answers, audits).check("one-effect-a-task").result == verdict
+    assert task_run(events, answers, audits).check("idempotency").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_one_run_counts_per_task(events, answers, audits, verdict):
     ],
 )
 def test_workers_reject_old_epochs(events, verdict):
-    assert task_run(events, "1").check("obedience").result == verdict
+    assert task_run(events, "1").check("worker-fencing").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -92,10 +92,10 @@ def test_workers_reject_old_epochs(events, verdict):
     ],
 )
 def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
-    run = task_run(events, "1", options={"switch": switch})
+    run = task_run(events, "1", options={"failover": switch})
     for node, at_ms in commands:
         run.fault(at_ms, at_ms, name="person", kind="operator", keys={"command": "promote"}, targets=[node])
-    assert run.check("manual-means-manual").result == verdict
+    assert run.check("no-automatic-failover").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_manual_promotion_needs_a_command(switch, commands, events, verdict):
     ],
 )
 def test_new_leader_knows_answered_tasks(events, answers, verdict):
-    assert task_run(events, answers).check("recovery-point").result == verdict
+    assert task_run(events, answers).check("no-lost-tasks-on-failover").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -141,10 +141,18 @@ def test_new_leader_knows_answered_tasks(events, answers, verdict):
     ],
 )
 def test_old_leader_completes_no_later_task(events, answers, verdict):
-    assert task_run(events, answers).check("one-leader-serves").result == verdict
+    assert task_run(events, answers).check("fencing").result == verdict
 
 
 def test_old_leader_may_finish_an_earlier_task():
     run = task_run("@140 n2 finished epoch=2 task=1 run=a; @145 n1 finished epoch=1 task=2 run=b", "1:a")
     run.call("task", 120, 155, value=2, result={"task": 2, "run": "b"})
-    assert run.check("one-leader-serves").result == "pass"
+    assert run.check("fencing").result == "pass"
+
+
+@pytest.mark.parametrize(("pattern", "workload"), [("mine.py", "tasks"), ("leader-workers", "mine.py")])
+def test_idempotency_judges_tasks_also_with_a_pattern_or_workload_of_the_user(pattern, workload):
+    run = RecordingBuilder(pattern=pattern, workload=workload)
+    for run_id in "ab":
+        run.then("task", value=1, result={"task": 1, "run": run_id})
+    assert run.check("idempotency").result == "fail"

@@ -22,7 +22,7 @@ def parse_account(operations: str, *statements: list[list[int]], events: str = "
     =>3/120      a read of the balance
     &...         starts together with the previous operation
     """
-    run = RecordingBuilder(events, workload="account", options={"opening": 100})
+    run = RecordingBuilder(events, workload="account", options={"balance": 100})
     start_ms = 0
     for step, text in enumerate(operations.split(), start=1):
         if not text.startswith("&"):
@@ -95,9 +95,9 @@ TWO_COPIES = "@10 n1 accepted ballot=1 value=2; n2 accepted ballot=1 value=2"
 )
 def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     deposit = {"number": 1, "amount": 20}
-    run = RecordingBuilder(events, nodes, options={"rule": rule})
+    run = RecordingBuilder(events, nodes, options={"quorum": rule})
     run.call("deposit", 5, 100, value=deposit, result=deposit | {"index": 2, "balance": 120})
-    assert run.check("acknowledged-copied").result == verdict
+    assert run.check("replicated-before-ack").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -121,7 +121,7 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     ],
 )
 def test_statement_explains_every_answer(operations, statements, verdict):
-    assert parse_account(operations, *statements).check("statement-order").result == verdict
+    assert parse_account(operations, *statements).check("linearizable-ledger").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -137,4 +137,4 @@ def test_statement_explains_every_answer(operations, statements, verdict):
     ],
 )
 def test_overdraft_counts_only_certain_withdrawals(operations, verdict):
-    assert parse_account(operations).check("never-overdrawn").result == verdict
+    assert parse_account(operations).check("no-double-spend").result == verdict

@@ -100,7 +100,7 @@ def test_removed_element_stays_away(operations, final, expected):
     ],
 )
 def test_old_version_stays_away(versions, expected):
-    assert RecordingBuilder(versions).call("read", 1, 2).check("discarded-for-good").result == expected
+    assert RecordingBuilder(versions).call("read", 1, 2).check("no-resurrected-versions").result == expected
 
 
 @pytest.mark.parametrize(
@@ -117,7 +117,7 @@ def test_discarded_write_stays_away(read_ms, value, other_receivers, expected):
     run.call("read", read_ms, read_ms + 1, value=[1, None], result=[1, value], node="n2")
     for node in ["n1", *other_receivers]:
         run.message("c1", node, "write", key=1, value=5)
-    assert run.check("discarded-for-good").result == expected
+    assert run.check("no-resurrected-versions").result == expected
 
 
 @pytest.mark.parametrize(

@@ -158,7 +158,7 @@ def test_a_queue_fails_if_nothing_explains_its_history_and_passes_if_all_came_ou
     may_give_up = not is_distinct([each.value for each in model.sent])
     assert fifo == model.verdict(list(filter(model.is_fifo, explanations))) or (may_give_up and fifo == "unknown")
 
-    single = run.check("single-delivery").result
+    single = run.check("at-most-once").result
     has_enqueued = any(each.outcome == "ok" and each.begin >= 0 for each in model.sent)
     if explanations and model.received and has_enqueued:
         assert single == ("pass" if any(map(is_distinct, explanations)) else "fail")
@@ -203,7 +203,7 @@ def test_reads_of_a_counter_are_within_its_sums_and_the_final_one_has_each_ackno
 
     run = record(*history).call("read", 20_000, 20_001, result=initial + sum(acknowledged) + surplus, final=True)
     expected = "pass" if is_right else "fail"
-    assert run.check("counter-sums").result == (expected if acknowledged else "unknown")
+    assert run.check("counter-bounds").result == (expected if acknowledged else "unknown")
 
 
 STALE_BESIDE_SLOW_ADD = [
@@ -235,11 +235,11 @@ def test_a_counter_is_current_if_each_read_can_include_all_that_was_acknowledged
         increments += [add] * add.value
 
     if not any(add.outcome == "ok" for add in adds):
-        assert run.check("counter-current").result == "unknown"
+        assert run.check("counter-no-stale-reads").result == "unknown"
     elif any(read.value > initial + sum(add.begin < read.end for add in increments) for read in reads):
-        assert run.check("counter-sums").result == "fail"  # A read that is too high is not stale.
+        assert run.check("counter-bounds").result == "fail"  # A read that is too high is not stale.
     else:
         ordered = [(a, b) for a, b in combinations(range(len(reads)), 2) if reads[a].precedes(reads[b])]
         explanations = product(*[views_of(read, initial, increments) for read in reads])
         is_current = any(all(views[a] <= views[b] for a, b in ordered) for views in explanations)
-        assert run.check("counter-current").result == ("pass" if is_current else "fail")
+        assert run.check("counter-no-stale-reads").result == ("pass" if is_current else "fail")

@@ -123,24 +123,24 @@ def test_elements_on_a_crashed_node_are_not_lost():
     ],
 )
 def test_every_counter_read_is_checked(text, expected):
-    assert parse_operations(text).check("counter-sums").result == expected
+    assert parse_operations(text).check("counter-bounds").result == expected
 
 
 def test_an_impossible_read_of_a_counter_names_its_node_and_the_bounds():
-    why = parse_operations("add 2; n1 4").check("counter-sums").why
+    why = parse_operations("add 2; n1 4").check("counter-bounds").why
     assert why == "n1 returned 4, but the adds sent by then allow only 0 to 2."
 
 
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     unanswered = "; ".join(f"add {1 << number} info:net-timeout" for number in range(20))
     run = parse_operations(f"add 1; {unanswered}; final n1 7; final n2 7")
-    result = run.check("counter-sums")
+    result = run.check("counter-bounds")
     assert result.result == "unknown"
     assert "too many to compare" in result.why
 
 
 @pytest.mark.parametrize(
-    ("check", "reads"), [("set-full", "final n1 [1]; final n2 []"), ("counter-sums", "final n1 1; final n2 0")]
+    ("check", "reads"), [("set-full", "final n1 [1]; final n2 []"), ("counter-bounds", "final n1 1; final n2 0")]
 )
 def test_an_add_that_is_missing_at_the_end_is_overdue(check, reads):
     result = parse_operations(f"add 1; {reads}").check(check)

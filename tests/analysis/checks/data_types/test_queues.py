@@ -66,14 +66,14 @@ def test_a_drain_receives_all_that_is_left():
 def test_a_finding_names_the_message_and_not_its_whole_drain():
     invented = parse_queue_history("+1 +2").then("drain", result=[1, 2, 7]).check("total-queue")
     assert "received 7, which no client had sent" in invented.why
-    repeated = parse_queue_history("+1 +2 +3 -1").then("drain", result=[2, 3, 2]).check("single-delivery")
+    repeated = parse_queue_history("+1 +2 +3 -1").then("drain", result=[2, 3, 2]).check("at-most-once")
     assert repeated.why == "2 was dequeued 2 times."
 
 
 @pytest.mark.parametrize(("text", "verdict"), [("+1 -1 -1 -", "pass"), ("+1 -1 -1 -1 -", "fail")])
 def test_an_initial_message_that_is_sent_again_may_come_out_twice(text, verdict):
     recording = parse_queue_history(text, initial=[1]).recording()
-    assert judge_check("single-delivery", recording).result == verdict
+    assert judge_check("at-most-once", recording).result == verdict
 
 
 @pytest.mark.parametrize(

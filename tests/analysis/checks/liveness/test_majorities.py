@@ -74,20 +74,20 @@ ELECTIONS = {
 
 @pytest.mark.parametrize(("run", "verdict"), ELECTIONS.values(), ids=ELECTIONS)
 def test_only_a_healthy_majority_must_have_a_leader(run, verdict):
-    assert run.check("majority-goes-on").result == verdict
+    assert run.check("majority-available").result == verdict
 
 
 @pytest.mark.parametrize(("events", "verdict"), [(KILLED, "fail"), (f"{KILLED}; @2000 n2 {LEADS}", "unknown")])
 def test_an_interrupt_prevents_a_pass_but_undoes_no_violation(events, verdict):
     run = election(events, CRASH)
     run.complete = False
-    assert run.check("majority-goes-on").result == verdict
+    assert run.check("majority-available").result == verdict
 
 
 def test_the_time_counts_from_the_return_of_a_node_and_the_other_crash_is_blamed():
     run = election(f"{KILLED}; @2000 n2 {LEADS}; @3000 !n2 killed; @4000 !n1 started; @4500 !n1 ready")
     run.fault(1000, 4000, **CRASH).fault(3000, 9000, name="second", **at("n2", "crash"))
-    result = run.check("majority-goes-on")
+    result = run.check("majority-available")
     assert "n1 and n3 were a healthy majority, but had no leader for 4.5 s" in result.why
     assert blamed_fault(result, run.recording()).row.name == "second"
 
@@ -117,6 +117,6 @@ STORES = {
 
 @pytest.mark.parametrize(("run", "verdict", "names_n1"), STORES.values(), ids=STORES)
 def test_a_store_fails_only_if_it_needs_every_node(run, verdict, names_n1):
-    result = run.check("majority-goes-on")
+    result = run.check("majority-available")
     assert result.result == verdict
     assert ("n1 is a single point of failure" in result.why) == names_n1

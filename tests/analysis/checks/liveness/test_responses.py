@@ -52,11 +52,11 @@ class RequestsToN2(RecordingBuilder):
         return self
 
     def verdict(self) -> str:
-        return self.check("answers").result
+        return self.check("well-formed-responses").result
 
 
 def test_a_silent_node_fails_and_is_named():
-    result = RequestsToN2().answer_requests(at_ms=0).ignore_requests(at_ms=1000).check("answers")
+    result = RequestsToN2().answer_requests(at_ms=0).ignore_requests(at_ms=1000).check("well-formed-responses")
     assert result.result == "fail"
     assert (
         result.why
@@ -67,7 +67,7 @@ def test_a_silent_node_fails_and_is_named():
 def test_evidence_says_when_a_delayed_request_was_read():
     run = RequestsToN2().answer_requests(at_ms=0)
     run.log_message(1000, delay_ms=400, process="c99", dest="n2", type="write", msg_id=1)
-    result = run.ignore_requests(at_ms=2000).check("answers")
+    result = run.ignore_requests(at_ms=2000).check("well-formed-responses")
     assert result.evidence[0].text == "n2 received a write at 1.400 s"
 
 
@@ -129,20 +129,20 @@ def test_the_exit_of_a_node_explains_silence(events):
 
 def test_malformed_answers_fail_and_the_first_is_shown():
     run = RequestsToN2().events('@5 !n1 malformed-answer why="a_read_ok_without_value"')
-    result = run.check("answers")
+    result = run.check("well-formed-responses")
     assert (result.result, result.why) == ("fail", "n1 sent a malformed response: a_read_ok_without_value.")
 
 
 def test_unreadable_lines_are_named_as_the_cause_of_silence():
     run = RequestsToN2().ignore_requests(at_ms=0).events('@5 !n2 malformed-line line={"src": why=invalid_character')
-    result = run.check("answers")
+    result = run.check("well-formed-responses")
     assert (result.result, result.why) == ("fail", "n2 sent an unparsable line: invalid_character")
 
 
 def test_unmatched_answers_are_named_as_the_cause_of_silence():
     run = RequestsToN2().ignore_requests(at_ms=0).events("@5 !n2 never-asked line={...} why=nobody_asked")
     why = "n2 sent responses whose in_reply_to is not the msg_id of a request."
-    result = run.check("answers")
+    result = run.check("well-formed-responses")
     assert (result.result, result.why) == ("fail", why)
 
 
@@ -167,8 +167,8 @@ def test_in_a_simulation_a_running_node_answers_every_request(fault, is_simulate
 
 def test_an_answer_before_the_sync_fails_without_a_crash():
     run = RecordingBuilder("@5 n1 voted term=1", pattern="raft").call("write", 0, 10)
-    assert run.check("durable-answers").result == "pass"
-    result = run.events("n1 answered_early answer=write_ok").check("durable-answers")
+    assert run.check("fsync-before-ack").result == "pass"
+    result = run.events("n1 answered_early answer=write_ok").check("fsync-before-ack")
     assert result.result == "fail"
     assert result.why.startswith('n1 responded with "write_ok" before its changes were durable. Fsync first')
     assert "is_replicated = True" in result.why

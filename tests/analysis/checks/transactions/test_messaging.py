@@ -53,7 +53,7 @@ G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
     ],
 )
 def test_acknowledged_messages_are_delivered(events, verdict):
-    assert RecordingBuilder(events).check("acknowledged-messages").result == verdict
+    assert RecordingBuilder(events).check("no-lost-messages").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -69,16 +69,16 @@ def test_a_broker_is_known_to_hold_only_messages_since_its_last_crash(events, ve
         if event.event == "message_acknowledged":
             event.role = "broker"  # The pattern's own broker, which keeps its messages in the server.
 
-    assert judge_check("acknowledged-messages", recording).result == verdict
+    assert judge_check("no-lost-messages", recording).result == verdict
 
 
 def test_a_withdrawn_message_does_not_show_that_an_earlier_one_was_lost():
-    result = RecordingBuilder(f"{ACKED_G}; {ACKED_H}; n3 aborted gid=h").check("acknowledged-messages")
+    result = RecordingBuilder(f"{ACKED_G}; {ACKED_H}; n3 aborted gid=h").check("no-lost-messages")
     assert result.counts == {"acknowledged": 2, "lost": 0, "undelivered": 1}
 
 
 def test_reason_names_the_broker_and_its_durability():
     started = "!runner server_started server=message-broker kind=redis promise=snapshots"
-    result = RecordingBuilder(f"{started}; {G_SKIPPED}").check("acknowledged-messages")
+    result = RecordingBuilder(f"{started}; {G_SKIPPED}").check("no-lost-messages")
     assert result.why == "1 of 2 messages that redis (snapshots) acknowledged were lost."
     assert result.counts == {"acknowledged": 2, "lost": 1, "undelivered": 1}

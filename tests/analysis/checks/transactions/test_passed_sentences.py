@@ -16,7 +16,7 @@ HALF_DONE = '@end-10 n1 prepared gid=t2 effects={"a0":-5}; n2 prepared gid=t2 ef
     [
         ("eventual-atomicity", "1 of 2 transfers"),
         ("atomic-commit", "except 1 transaction"),
-        ("nothing-in-doubt", "except 1 transaction"),
+        ("no-in-doubt-transactions", "except 1 transaction"),
     ],
 )
 def test_passed_check_counts_what_was_still_in_progress(check, words):

@@ -41,8 +41,8 @@ LATE_ON_BUSY_MACHINE = (
     ],
 )
 def test_reconciler_finds_exactly_the_damage(events, verdict):
-    assert RecordingBuilder(f"{H_COMMITS}; {events}").check("reconciles-exactly").result == verdict
+    assert RecordingBuilder(f"{H_COMMITS}; {events}").check("reconciliation").result == verdict
 
 
 def test_a_run_without_transactions_is_unknown():
-    assert RecordingBuilder().check("reconciles-exactly").result == "unknown"
+    assert RecordingBuilder().check("reconciliation").result == "unknown"

@@ -4,7 +4,7 @@ Each role of the shop has its own final read. None stands for a node that did no
 
     books     a storefront's orders, as [order, item, status]
     sales     what a stock sold, as [order, item]
-    charges   the orders that the till charged
+    charges   the orders that the payment node charged
 
 Each event is written as `node event field=value`. `@100` sets its time in ms.
 """
@@ -13,14 +13,14 @@ import pytest
 
 from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 
-PLACEMENT = {"storefront": ("n1", "n2"), "stock": ("n2", "n3"), "till": ("n3",)}
+PLACEMENT = {"storefront": ("n1", "n2"), "stock": ("n2", "n3"), "payment": ("n3",)}
 
 
 def shop_run(
     orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None
 ) -> RecordingBuilder:
     """Parse orders: `1:0` is order 1 for item 0, and `2:0?` is indeterminate. Final reads are given per node."""
-    run = RecordingBuilder(workload="shop", placement=PLACEMENT, options={"units": 3, "expiry": 0.3})
+    run = RecordingBuilder(workload="shop", placement=PLACEMENT, options={"units": 3, "ttl": 0.3})
     for position, word in enumerate(orders.split()):
         number, _, item = word.rstrip("?").partition(":")
         value = {"number": int(number), "item": int(item)}
@@ -50,7 +50,7 @@ def judge_shop(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
     return str(shop_run(orders, **(CONSISTENT | final_reads)).check(check).result)
 
 
-@pytest.mark.parametrize("check", ["durability", "orders-settled", "sold-once", "never-oversold"])
+@pytest.mark.parametrize("check", ["durability", "orders-settled", "idempotency", "no-overselling"])
 def test_consistent_books_pass(check):
     assert judge_shop(check) == "pass"
 
@@ -99,13 +99,13 @@ def test_parts_agree_on_every_order(final_reads, expected):
     ],
 )
 def test_no_order_is_sold_or_charged_twice(final_reads, expected):
-    assert judge_shop("sold-once", **final_reads) == expected
+    assert judge_shop("idempotency", **final_reads) == expected
 
 
 @pytest.mark.parametrize(("sold", "expected"), [(3, "pass"), (4, "fail")])
 def test_no_item_is_oversold(sold, expected):
     sales = {"n2": [[number, 0] for number in range(1, sold)], "n3": [[9, 0], [10, 1]]}
-    assert judge_shop("never-oversold", sales=sales) == expected
+    assert judge_shop("no-overselling", sales=sales) == expected
 
 
 STOCK_LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @2000 n3 sold order=2 item=0 left=1"
@@ -125,9 +125,9 @@ STOCK_LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2
     ],
 )
 def test_cached_levels_expire(at_ms, left, expected):
-    run = RecordingBuilder(STOCK_LEVELS, placement=PLACEMENT, options={"expiry": 0.3})
+    run = RecordingBuilder(STOCK_LEVELS, placement=PLACEMENT, options={"ttl": 0.3})
     run.call("browse", at_ms, at_ms + 10, value=0, result={"item": 0, "left": {"n3": left}})
-    assert run.check("soft-state-bounded").result == expected
+    assert run.check("bounded-staleness").result == expected
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ def refused_transfer(events: str, amount: int, extra_fields: dict | None = None,
 
 
 def judge_refusal(events: str, amount: int, extra_fields: dict | None = None, **options) -> str:
-    return refused_transfer(events, amount, extra_fields, **options).check("refusals-justified").result
+    return refused_transfer(events, amount, extra_fields, **options).check("no-spurious-aborts").result
 
 
 @pytest.mark.parametrize(
@@ -57,12 +57,12 @@ def test_delayed_commit_may_justify_a_refusal():
     recording = refused_transfer(f"{REFUSED}; @900 {DEBITED}", amount=41).recording()
     for event in recording.events[1:]:
         event.incarnation = 1  # Emitted before the restart, and sent after it.
-    assert judge_check("refusals-justified", recording).result == "pass"
+    assert judge_check("no-spurious-aborts", recording).result == "pass"
 
 
 @pytest.mark.parametrize(("limit", "expected"), [(0, "fail"), (110, "fail"), (109, "pass")])
 def test_limit_justifies_a_refusal(limit, expected):
-    assert judge_refusal(REFUSED, amount=10, limit=limit) == expected
+    assert judge_refusal(REFUSED, amount=10, max_balance=limit) == expected
 
 
 @pytest.mark.parametrize(("taken", "expected"), [(60, "fail"), (95, "pass")])
@@ -75,12 +75,12 @@ def test_refusal_without_a_request_is_ignored():
     run = RecordingBuilder(REFUSED, options=OPTIONS)
     transfer = {"from": "a0", "to": "a1", "amount": 1}
     run.call("transfer", REFUSED_MS + 100, REFUSED_MS + 200, "fail:abort", value=transfer)  # Sent after the refusal.
-    assert run.check("refusals-justified").result == "pass"
+    assert run.check("no-spurious-aborts").result == "pass"
 
 
 def test_lost_data_justifies_any_refusal():
     recording = refused_transfer(REFUSED, amount=1).recording()
     recording.events.insert(0, EventRow(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
-    result = judge_check("refusals-justified", recording)
+    result = judge_check("no-spurious-aborts", recording)
     assert result.result == "pass"
     assert "None was compared" in result.why

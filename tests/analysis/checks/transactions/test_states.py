@@ -21,7 +21,7 @@ ABORT_DECIDED = "n1 decided gid=g decision=abort"
 def judge_states(pattern, events):
     """Check events against the state table of a built-in pattern."""
     run = RecordingBuilder(events, states=dict(load_pattern(pattern).states))
-    return str(run.check("monotone-states").result)
+    return str(run.check("valid-transitions").result)
 
 
 @pytest.mark.parametrize(
@@ -60,15 +60,15 @@ def judge_states(pattern, events):
         ("outbox", "n1 committed gid=g; n2 refused gid=g; n1 committed gid=g/back", "pass"),
         ("outbox", "n2 refused gid=g; n2 committed gid=g", "fail"),
         ("outbox", "n2 committed gid=g; n2 committed gid=g/damage; n2 committed gid=g/again1", "pass"),  # Repaired.
-        ("message-transaction", "n1 message_stored message=g; n1 message_done message=g", "pass"),
-        ("message-transaction", "n1 message_done message=g; n1 message_done message=g", "fail"),  # Finished twice.
-        ("message-transaction", "n1 message_done message=g; n1 dead_lettered message=g gid=g", "fail"),
+        ("transactional-message", "n1 message_stored message=g; n1 message_done message=g", "pass"),
+        ("transactional-message", "n1 message_done message=g; n1 message_done message=g", "fail"),  # Finished twice.
+        ("transactional-message", "n1 message_done message=g; n1 dead_lettered message=g gid=g", "fail"),
         (
-            "message-transaction",
+            "transactional-message",
             "n1 dead_lettered message=g gid=g; n1 message_stored message=g; n1 message_done message=g",
             "pass",  # An operator had it delivered again.
         ),
-        ("message-transaction", "n2 decided gid=g decision=abort; n2 decided gid=g decision=commit", "fail"),
+        ("transactional-message", "n2 decided gid=g decision=abort; n2 decided gid=g decision=commit", "fail"),
         ("single", "n1 decided gid=g decision=abort", "unknown"),  # This pattern has no state table.
     ],
 )
@@ -78,7 +78,7 @@ def test_states_follow_the_table(pattern, events, verdict):
 
 def test_emission_order_counts():
     run = RecordingBuilder("n2 prepared gid=g; n2 committed gid=g", states=dict(load_pattern("tcc").states))
-    assert run.resend_event(-2).check("monotone-states").result == "pass"  # Resent after a restart.
+    assert run.resend_event(-2).check("valid-transitions").result == "pass"  # Resent after a restart.
 
 
 def test_disk_loss_affects_only_its_node():
@@ -94,7 +94,7 @@ def test_each_role_has_its_own_history():
 
 def test_evidence_shows_both_states():
     run = RecordingBuilder("@100 n2 aborted gid=g; @200 n2/1 committed gid=g", states=dict(load_pattern("tcc").states))
-    result = run.check("monotone-states")
+    result = run.check("valid-transitions")
     assert result.why == "n2 reported g as aborted, and later as committed."
     assert [item.text for item in result.evidence] == [
         "n2 reported g as aborted at 0.100 s",

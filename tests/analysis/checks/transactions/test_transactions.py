@@ -150,23 +150,23 @@ def test_evidence_of_a_partial_commit():
     ],
 )
 def test_one_effect_per_participant(events, verdict):
-    assert RecordingBuilder(events).check("single-effect").result == verdict
+    assert RecordingBuilder(events).check("idempotency").result == verdict
 
 
 def test_a_lost_disk_does_not_excuse_the_double_commit_of_another_node():
     run = RecordingBuilder(f"{COMMITTED}; !n2 started lost_syncs=1; n3/1 committed gid=g")
-    check = run.check("single-effect")
+    check = run.check("idempotency")
     assert (check.result, check.why) == ("fail", "n3 committed g twice.")
 
 
 def test_two_transfers_with_one_id_are_not_called_one_that_was_applied_twice():
-    check = RecordingBuilder(f"{COMMITTED}; {committed_transfer(debit=6, credit=6)}").check("single-effect")
+    check = RecordingBuilder(f"{COMMITTED}; {committed_transfer(debit=6, credit=6)}").check("idempotency")
     assert (check.result, [damage.unit for damage in check.damage]) == ("fail", ["transaction ID"])
 
 
 def test_resent_commit_counts_once():
     run = RecordingBuilder(COMMITTED)
-    assert run.resend_event(-1).check("single-effect").result == "pass"
+    assert run.resend_event(-1).check("idempotency").result == "pass"
 
 
 @pytest.mark.parametrize(
@@ -179,16 +179,15 @@ def test_resent_commit_counts_once():
 )
 def test_balances_follow_from_commits(balances, verdict):
     assert (
-        with_final_audits(RecordingBuilder(COMMITTED, options=OPTIONS), balances).check("single-effect").result
-        == verdict
+        with_final_audits(RecordingBuilder(COMMITTED, options=OPTIONS), balances).check("idempotency").result == verdict
     )
 
 
 @pytest.mark.parametrize(
     ("name", "backend", "verdict"),
     [
-        ("single-effect", "embedded", "fail"),
-        ("single-effect", "mariadb", "pass"),
+        ("idempotency", "embedded", "fail"),
+        ("idempotency", "mariadb", "pass"),
         ("conservation", "embedded", "fail"),
         ("conservation", "mariadb", "unknown"),
     ],
@@ -204,7 +203,7 @@ def test_unreported_commit_is_no_violation(name, backend, verdict):
 @pytest.mark.parametrize("balance", [100, 95], ids=["without it", "with it"])
 def test_audit_may_include_a_concurrent_commit(balance):
     run = RecordingBuilder(f"{BEGAN}; {PREPARED}; @end n2 committed gid=g", options=OPTIONS)
-    assert with_final_audits(run, {"n2": {"a0": balance}}).check("single-effect").result == "pass"
+    assert with_final_audits(run, {"n2": {"a0": balance}}).check("idempotency").result == "pass"
 
 
 @pytest.mark.parametrize(
@@ -223,7 +222,7 @@ def test_audit_may_include_a_concurrent_commit(balance):
     ],
 )
 def test_nothing_stays_in_doubt(events, verdict):
-    assert RecordingBuilder(events).check("nothing-in-doubt").result == verdict
+    assert RecordingBuilder(events).check("no-in-doubt-transactions").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -331,7 +330,7 @@ def test_answers_match_commits(outcomes, events, verdict):
     run = RecordingBuilder(events)
     for outcome in outcomes:
         run.call("transfer", 0, 20, outcome, value=TRANSFER, result=TRANSFER)
-    assert run.check("ack-truth").result == verdict
+    assert run.check("response-matches-outcome").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -349,19 +348,19 @@ def test_answers_match_final_balances(outcomes, final_balances, verdict):
     run = RecordingBuilder(nodes=1).call("audit", 0, 5, node="n1", result={"a0": 100, "a1": 100})
     for outcome in outcomes:
         run.call("transfer", 10, 20, outcome, value=TRANSFER)
-    assert with_final_audits(run, {"n1": final_balances}).check("ack-truth").result == verdict
+    assert with_final_audits(run, {"n1": final_balances}).check("response-matches-outcome").result == verdict
 
 
 @pytest.mark.parametrize("events", [COMMITTED, ABORTED], ids=["committed", "aborted"])
 def test_indeterminate_transfer_may_take_effect_or_not(events):
     run = RecordingBuilder(f"{events}; {H_WITH_OTHER_AMOUNT}").call("transfer", 0, None, value=TRANSFER)
     run.call("transfer", 0, 20, value=TRANSFER | {"amount": 6})
-    assert run.check("ack-truth").result == "pass"
+    assert run.check("response-matches-outcome").result == "pass"
 
 
 def test_transfers_are_matched_by_legs():
     run = RecordingBuilder(COMMITTED).call("transfer", 0, 20, value={"from": "a1", "to": "a0", "amount": 5})
-    result = run.check("ack-truth")
+    result = run.check("response-matches-outcome")
     assert result.result == "fail"
     assert result.why == "A transfer of 5 from a1 to a0 was acknowledged, but did not take effect."
 
@@ -381,7 +380,9 @@ def test_early_audits_give_the_opening_balances(final_balances, verdict):
     assert with_final_audits(run, final_balances).check("conservation").result == verdict
 
 
-@pytest.mark.parametrize("name", ["atomic-commit", "nothing-in-doubt", "ack-truth", "conservation"])
+@pytest.mark.parametrize(
+    "name", ["atomic-commit", "no-in-doubt-transactions", "response-matches-outcome", "conservation"]
+)
 def test_incomplete_recording_does_not_fail(name):
     run = RecordingBuilder(ONLY_N2_COMMITTED, options=OPTIONS)
     run.call("transfer", 0, 20, value=TRANSFER)
@@ -402,7 +403,7 @@ def test_incomplete_recording_does_not_fail(name):
     ],
 )
 def test_no_reservation_leaks(events, verdict):
-    assert RecordingBuilder(events).check("nothing-reserved").result == verdict
+    assert RecordingBuilder(events).check("no-dangling-reservations").result == verdict
 
 
 # In a heuristic decision, a participant stops waiting and guesses the coordinator's decision.
@@ -427,4 +428,4 @@ REPORTED = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
     ],
 )
 def test_wrong_heuristic_decision_is_reported(events, verdict):
-    assert RecordingBuilder(events).check("heuristics-told").result == verdict
+    assert RecordingBuilder(events).check("heuristics-reported").result == verdict

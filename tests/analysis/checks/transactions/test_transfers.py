@@ -70,7 +70,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     run = RecordingBuilder(events)
     for outcome in outcomes:
         run.then("transfer", outcome, value={"from": "a0", "to": "a1", "amount": 5})
-    assert run.check("acks-settled").result == verdict
+    assert run.check("response-matches-acceptance").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     ],
 )
 def test_no_message_is_left(events, verdict):
-    assert RecordingBuilder(events).check("nothing-left").result == verdict
+    assert RecordingBuilder(events).check("no-stuck-messages").result == verdict
 
 
 THREE_DELIVERIES = "n1 message_stored message=g; n1 redelivered message=g nth=1; n1 redelivered message=g nth=2"
@@ -108,8 +108,8 @@ DEAD_LETTER = f"{THREE_DELIVERIES}; n1 dead_lettered message=g gid=g tries=3"
     ],
 )
 def test_deliveries_are_limited(events, verdict):
-    run = RecordingBuilder(events, options={"tries": 3})
-    assert run.check("nothing-left").result == verdict
+    run = RecordingBuilder(events, options={"max_attempts": 3})
+    assert run.check("no-stuck-messages").result == verdict
 
 
 @pytest.mark.parametrize(
@@ -126,13 +126,13 @@ def test_deliveries_are_limited(events, verdict):
 def test_operator_revives_dead_letters(later_events, verdict):
     run = RecordingBuilder(f"{DEAD_LETTER}; {later_events}")
     run.fault_row("applied", 4500, kind="operator", targets=["n1"], keys={"command": "redeliver"})
-    assert run.check("nothing-left").result == verdict
+    assert run.check("no-stuck-messages").result == verdict
 
 
 def test_later_dead_letter_may_stay():
     run = RecordingBuilder(f"@5000 {DEAD_LETTER}")
     run.fault_row("applied", 4500, kind="operator", targets=["n1"], keys={"command": "redeliver"})
-    assert run.check("nothing-left").result == "pass"
+    assert run.check("no-stuck-messages").result == "pass"
 
 
 @pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, "fail"), (1500, "fail"), (2000, "unknown")])

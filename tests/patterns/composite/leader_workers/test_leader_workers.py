@@ -30,7 +30,7 @@ seed = 1
 [system]
 pattern = "leader-workers"
 nodes = 4
-options = { heartbeat = "400ms", suspect = "900ms", retry = "400ms" }
+options = { heartbeat_interval = "400ms", failure_timeout = "900ms", retry_interval = "400ms" }
 [network]
 latency = { distribution = "uniform", min = "1ms", max = "3ms" }
 [workload]
@@ -46,7 +46,7 @@ faults = [{ kind = "crash", target = "n1", at = "1s" }]
 [system]
 pattern = "leader-workers"
 nodes = 4
-options = { suspect = "250ms", start_cost = "300ms" }
+options = { failure_timeout = "250ms", startup_time = "300ms" }
 [workload]
 clients = 2
 script = [
@@ -55,7 +55,7 @@ script = [
 ]
 """
 SUSPECT_S = 0.25
-COLD_STARTUP_S = 0.3  # `start_cost`. Loading two tasks takes less than a millisecond.
+COLD_STARTUP_S = 0.3  # `startup_time`. Loading two tasks takes less than a millisecond.
 
 WORKER_AND_LEADER_CRASH_DURING_A_SYNC = """
 name = "unsynced-result"
@@ -70,7 +70,7 @@ faults = [
 [system]
 pattern = "leader-workers"
 nodes = 3
-options = { standby = "cold", checkpoint = "5s" }
+options = { standby = "cold", checkpoint_interval = "5s" }
 [workload]
 clients = 1
 script = [
@@ -135,7 +135,7 @@ def test_only_a_cold_standby_takes_time_to_start(standby, startup_s, simulate):
 @example(work_ms=10, sync_ms=10, clients=50, nodes=3)  # So do the fsyncs of the backlog.
 def test_no_task_is_repeated_without_a_fault(work_ms, sync_ms, clients, nodes):
     overrides = [
-        f"system.options.work={work_ms}ms",
+        f"system.options.task_time={work_ms}ms",
         f"disk.sync={sync_ms}ms",
         f"workload.clients={clients}",
         f"system.nodes={nodes}",
@@ -148,7 +148,7 @@ def test_no_task_is_repeated_without_a_fault(work_ms, sync_ms, clients, nodes):
 @pytest.mark.thorough
 def test_lost_assignment_is_repeated_although_its_worker_is_always_busy(simulate):
     loss = {"kind": "loss", "probability": 1.0, "match": {"message": "assign", "nth": 6}}
-    run = simulate(BUSY_WORKERS, overrides=["system.options.work=50ms", with_faults(loss)])
+    run = simulate(BUSY_WORKERS, overrides=["system.options.task_time=50ms", with_faults(loss)])
     backlog_ms = 4 * 50
     timeout_ms = 150
     # The task waits for the backlog twice, and for the tasks that may have overtaken it within one timeout.
@@ -158,8 +158,8 @@ def test_lost_assignment_is_repeated_although_its_worker_is_always_busy(simulate
 @pytest.mark.conformance
 @pytest.mark.parametrize(("batch", "tasks_per_s"), [(1, 100), (4, 200)])
 def test_batching_lifts_the_leaders_throughput_limit(simulate, batch, tasks_per_s):
-    workers = ["system.nodes=18", "system.options.work=80ms"]  # 16 workers: 200 tasks a second at most.
-    leader = ["system.options.assign_cost=10ms", f"system.options.batch={batch}"]  # 100 assignments a second.
+    workers = ["system.nodes=18", "system.options.task_time=80ms"]  # 16 workers: 200 tasks a second at most.
+    leader = ["system.options.assign_time=10ms", f"system.options.batch={batch}"]  # 100 assignments a second.
     run = simulate("leader-workers/bottleneck", overrides=["duration=3s", *workers, *leader])
     tasks = successful_calls(run.finished.recording, "task")
     after_warm_up = [task for task in tasks if to_ns(1) <= task.ended_ns < to_ns(3)]

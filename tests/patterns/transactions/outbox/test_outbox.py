@@ -61,7 +61,7 @@ def test_refused_and_forgotten_transfer_is_refunded_once(simulate):
 
 @pytest.mark.trio
 async def test_reconciler_forgets_a_message_that_was_only_in_transit():
-    placement = {"resource-manager": ("n1", "n2")}
+    placement = {"participant": ("n1", "n2")}
     role = Mock(node_id="n1", placement=placement, options=OutboxOptions(broker="redis"), now=lambda: 0.0)
     reconciler = Reconciler(role)
     [ledger] = reconciler.ledgers
