@@ -69,13 +69,13 @@ class Match(TableModel):
     """How many messages the fault affects. Default: one if you set `nth`, and otherwise all."""
 
 
-TAKEOVER: Final = "takeover"
+FAILOVER: Final = "failover"
 """The `until` of a fault that lasts until another node has taken over."""
 
 ONE_LEADER: Final = "one-leader"
 """The `until` of a fault that outlasts its `duration` for as long as two nodes lead."""
 
-AwaitedLeadership = Literal["takeover", "one-leader"]
+AwaitedLeadership = Literal["failover", "one-leader"]
 
 TargetKind = Literal["node", "server", "maelstrom-service"]
 """What a fault can hit: a node, the database or message broker of a pattern, or a store of Maelstrom such as lin-kv."""
@@ -203,14 +203,14 @@ class FaultTable(TableModel):
         return None
 
     def awaited_leadership(self) -> AwaitedLeadership | None:
-        """Return the fault's `until`, if its kind has that key and the value is TAKEOVER or ONE_LEADER."""
+        """Return the fault's `until`, if its kind has that key and the value is FAILOVER or ONE_LEADER."""
         return None
 
     def awaits_leaders(self) -> bool:
         return self.awaited_leadership() is not None
 
     def is_failover(self) -> bool:
-        return self.awaited_leadership() == TAKEOVER
+        return self.awaited_leadership() == FAILOVER
 
     def is_clean_stop(self) -> bool:
         """Return whether the fault shuts its target down gracefully, as a deployment does."""

@@ -160,7 +160,7 @@ def _workload_table(options: MaelstromOptions) -> TomlTable:
         "kind": _workload_kind(options),
         "clients": options.clients,
         "rate": _rate(options),
-        "pinned": True,  # As in Maelstrom.
+        "sticky": True,  # As in Maelstrom.
         "burst": _burst_size(options),
         "max_clients": options.clients,  # Maelstrom never adds clients beyond --concurrency, and programs rely on that.
         "timeout": duration_text(_client_timeout_s(options)),

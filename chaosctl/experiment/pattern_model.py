@@ -95,8 +95,8 @@ class PatternExpect(ExpectTable):
     """The expected result of a pattern."""
 
     runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]
-    """Where the experiment can run. If you exclude a runtime, give the reason in `why`."""
-    why: str = ""
+    """Where the experiment can run. If you exclude a runtime, say why in `reason`."""
+    reason: str = ""
     """Why `runtimes` excludes a runtime. The error for that runtime shows this text."""
 
 

@@ -18,7 +18,7 @@ from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.wording import LifelineNotes, Names
 
-BESIDE_TAKEOVER = 'cannot be combined with until = "takeover". Remove this key.'
+BESIDE_FAILOVER = 'cannot be combined with until = "failover". Remove this key.'
 
 
 class Fault(FaultTable):
@@ -152,8 +152,8 @@ def chosen_nodes(written: Target | None, nodes: list[str], regions: Collection[s
     return written if any(entry in regions for entry in target_entries(written)) else list(nodes)
 
 
-def takeover_contradictions(fault: Fault, *, silences_target: bool = True) -> Iterator[Contradiction]:
-    """Yield the keys that conflict with `until = "takeover"`.
+def failover_contradictions(fault: Fault, *, silences_target: bool = True) -> Iterator[Contradiction]:
+    """Yield the keys that conflict with `until = "failover"`.
 
     Such a fault lasts until another node becomes leader. So it must silence the leader, and it cannot have a trigger.
     """
@@ -162,4 +162,4 @@ def takeover_contradictions(fault: Fault, *, silences_target: bool = True) -> It
     if fault.target != "leader" or not silences_target:
         yield Contradiction("until", 'needs a crash, a pause or an isolation with target = "leader".')
     if fault.when is not None:
-        yield Contradiction("when", BESIDE_TAKEOVER)
+        yield Contradiction("when", BESIDE_FAILOVER)

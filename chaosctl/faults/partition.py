@@ -21,7 +21,7 @@ from chaosctl.experiment.validation.faults import check_end, words_with_paths
 from chaosctl.experiment.validation.scope import MAELSTROM_SERVICES, Scope
 from chaosctl.experiment.values import Range
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault, chosen_nodes, takeover_contradictions
+from chaosctl.faults.fault import Fault, chosen_nodes, failover_contradictions
 from chaosctl.faults.hit import Hit
 from chaosctl.faults.network.effect import Effect
 from chaosctl.faults.occurrence import Occurrence
@@ -103,8 +103,8 @@ class Partition(Fault):
     follower: int | None = Field(None, ge=1)
     """Which follower loses its `link` from `leader` to `follower` in a `stepwise` run, counted in the order of the
     nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
-    until: Literal["takeover", "one-leader"] | None = None
-    """`takeover` isolates the leader until a new leader is elected and the stale leader has stepped down. If that took
+    until: Literal["failover", "one-leader"] | None = None
+    """`failover` isolates the leader until a new leader is elected and the stale leader has stepped down. If that took
     5 s, the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
     `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while there are two leaders. Both need
     `stepwise`, and wait at most for `recovery_timeout`."""
@@ -152,7 +152,7 @@ class Partition(Fault):
             yield Contradiction("follower", 'needs shape = "link", from = "leader" and to = "follower".')
         if self.port and self.is_failover():
             yield Contradiction("until", "awaits a failover, which one blocked `port` need not cause. Use `duration`.")
-        yield from takeover_contradictions(self, silences_target=self.shape == "isolate")
+        yield from failover_contradictions(self, silences_target=self.shape == "isolate")
 
     def check_names(self, scope: Scope, path: KeyPath) -> None:
         # A client is always on the side of its node, so `from` and `to` cannot name clients.

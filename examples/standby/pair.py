@@ -28,7 +28,7 @@ from flask import Flask, abort, request
 
 HEARTBEAT_S = 0.2
 PEER_TIMEOUT_S = 0.5
-TAKEOVER_AFTER_S = 1.0
+FAILOVER_AFTER_S = 1.0
 IS_SYNCHRONOUS = "--synchronous" in sys.argv
 
 app = Flask(__name__)
@@ -116,7 +116,7 @@ def watch():
                 save(role="primary")  # First, because the peer may take over as soon as it has our state.
             if state["role"] == "primary":
                 replicate()
-            elif state["role"] == "standby" and state["version"] and time.monotonic() - last.heard > TAKEOVER_AFTER_S:
+            elif state["role"] == "standby" and state["version"] and time.monotonic() - last.heard > FAILOVER_AFTER_S:
                 print("no heartbeat, promoting myself", file=sys.stderr)
                 save(role="alone", term=state["term"] + 1)
 

@@ -24,7 +24,7 @@ from chaosctl.support.errors import BadInput, ExitCode, RunError
 from tests.conftest import SHORT_PAXOS
 from tests.logs import read_log, renew_digests, write_log
 
-BUGGY_TAKEOVER = """from chaosctl.patterns.composite.split_brain import Account
+BUGGY_FAILOVER = """from chaosctl.patterns.composite.split_brain import Account
 
 
 async def take_over(account, term):
@@ -222,7 +222,7 @@ def test_closed_pipe_keeps_the_exit_code(tmp_path):
 @pytest.mark.processes
 @pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
 def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
-    (tmp_path / "sitecustomize.py").write_text(BUGGY_TAKEOVER)  # Every Python process of the run imports it first.
+    (tmp_path / "sitecustomize.py").write_text(BUGGY_FAILOVER)  # Every Python process of the run imports it first.
     experiment = "split-brain/two-three-refuses"
     command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
     env = os.environ | {"PYTHONPATH": str(tmp_path), "COLUMNS": "1000"}
@@ -237,7 +237,7 @@ def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
-    out_of_threads = BUGGY_TAKEOVER.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
+    out_of_threads = BUGGY_FAILOVER.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
     (tmp_path / "sitecustomize.py").write_text(out_of_threads)
     command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/two-three-refuses"]
     env = os.environ | {"PYTHONPATH": str(tmp_path)}

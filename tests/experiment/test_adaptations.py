@@ -182,16 +182,16 @@ def test_one_row_names_what_was_adapted_in_every_format(text, adapted):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("is_pinned", [False, True])
-def test_a_latency_says_that_it_includes_resends(is_pinned):
+@pytest.mark.parametrize("is_sticky", [False, True])
+def test_a_latency_says_that_it_includes_resends(is_sticky):
     """A producer rejects a transfer after 200 ms without its broker, and a second producer after 200 ms more."""
-    rest = f'system.options.send_timeout = "200ms"\nworkload = {{ rate = 10, pinned = {str(is_pinned).lower()} }}'
+    rest = f'system.options.send_timeout = "200ms"\nworkload = {{ rate = 10, sticky = {str(is_sticky).lower()} }}'
     pause = '{ kind = "pause", target = "n1", at = "1s" }'
     latency = row(
         invoke(file_of("transactional-message", pause, threshold="latency-max < 1s", rest=rest)), "latency-max"
     )
-    assert int(re.search(r"(\d+) ms", latency)[1]) // 200 == (1 if is_pinned else 2)
-    assert ("including resends to other nodes" in latency) is not is_pinned
+    assert int(re.search(r"(\d+) ms", latency)[1]) // 200 == (1 if is_sticky else 2)
+    assert ("including resends to other nodes" in latency) is not is_sticky
 
 
 # The two questions of Paxos.

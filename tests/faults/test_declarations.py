@@ -13,7 +13,7 @@ from chaosctl.support.errors import BadInput
 from tests.faults.fake_run import load_table, parse_table
 
 AT_UNLINK = 'when.point = "unlink log:pre"'
-TAKEOVER = 'target = "leader", until = "takeover"'
+FAILOVER = 'target = "leader", until = "failover"'
 POWER_CUT = 'disk = "lose-unsynced"'
 WHOLE_TABLE = ""
 
@@ -34,9 +34,9 @@ def load_with(system: str, kind: str, keys: str) -> None:
     ("kind", "valid", "change", "blamed"),
     [
         ("crash", 'target = "n1"', 'target = "each"', "target"),
-        ("crash", TAKEOVER, 'target = "n1"', "until"),
-        ("crash", TAKEOVER, 'when.event = "voted"', "when"),
-        ("crash", TAKEOVER, 'restart_after = "1s"', "restart_after"),
+        ("crash", FAILOVER, 'target = "n1"', "until"),
+        ("crash", FAILOVER, 'when.event = "voted"', "when"),
+        ("crash", FAILOVER, 'restart_after = "1s"', "restart_after"),
         ("crash", 'target = "n1", restart_after = "1s"', 'duration = "1s"', "duration"),
         ("crash", AT_UNLINK, "sole_copy = true", "sole_copy"),
         ("crash", f'{AT_UNLINK}, target = "n1", sole_copy = true', 'when.event = "voted"', "sole_copy"),
@@ -49,8 +49,8 @@ def load_with(system: str, kind: str, keys: str) -> None:
         ("crash", 'target = "n1", kill_after = "1s", signal = "TERM"', 'signal = "KILL"', "kill_after"),
         ("crash", 'target = "n1", signal = "TERM"', POWER_CUT, WHOLE_TABLE),
         ("pause", 'target = "n1"', 'target = "each"', "target"),
-        ("pause", TAKEOVER, 'target = "n1"', "until"),
-        ("pause", f'{TAKEOVER}, duration = "2s"', 'head_start = "1s"', "head_start"),
+        ("pause", FAILOVER, 'target = "n1"', "until"),
+        ("pause", f'{FAILOVER}, duration = "2s"', 'head_start = "1s"', "head_start"),
         ("pause", 'target = "n1", head_start = "1s", duration = "1001ms"', 'duration = "1s"', "head_start"),
         ("pause", 'target = "n1"', 'head_start = "1s"', "head_start"),
         ("stall", 'when.point = "*", duration = "1s"', 'every = "2s"', "every"),
@@ -67,7 +67,7 @@ def load_with(system: str, kind: str, keys: str) -> None:
         ("loss", "match.nth = 2", 'target = "n1"', WHOLE_TABLE),
         ("loss", 'message = "vote"', "match.nth = 2", WHOLE_TABLE),
         ("partition", 'shape = "isolate"', 'target = "each"', "target"),
-        ("partition", f'shape = "isolate", {TAKEOVER}', 'shape = "star"', "until"),
+        ("partition", f'shape = "isolate", {FAILOVER}', 'shape = "star"', "until"),
         ("partition", 'shape = "link"', 'target = "n1"', WHOLE_TABLE),
         ("partition", 'shape = "ring"', 'target = "n1"', WHOLE_TABLE),
         ("partition", 'shape = "one-way", to = "n1"', 'shape = "star"', WHOLE_TABLE),

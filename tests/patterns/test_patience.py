@@ -10,7 +10,7 @@ duration = "3s"
 grace = "1s"
 seed = 1
 system.pattern = "{pattern}"
-workload = {{ rate = 10, timeout = "{timeout}", pinned = true }}
+workload = {{ rate = 10, timeout = "{timeout}", sticky = true }}
 faults = [{{ kind = "delay", target = "n1", amount = "700ms", at = "500ms", duration = "1s" }}]
 """
 

@@ -75,7 +75,7 @@ def test_a_node_that_another_crash_keeps_down_is_not_drawn_as_restarted(simulate
 
 def test_default_timeout_is_not_blamed_for_a_partition(simulated):
     partition = 'kind = "partition", groups = [["n3"], ["rest"]], at = "0.5s", duration = "2s"'
-    run = simulated(experiment('pattern = "raft", nodes = 3', partition, duration="3s") + "\nworkload.pinned = true")
+    run = simulated(experiment('pattern = "raft", nodes = 3', partition, duration="3s") + "\nworkload.sticky = true")
     assert reasons_by_phase(run)["all"][0].option == "request_timeout"
     assert not costly_default(run)
 

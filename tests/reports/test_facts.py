@@ -292,7 +292,7 @@ def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simul
         duration = "2500ms"
         grace = "100ms"
         system.pattern = "raft"
-        workload = {{ clients = 3, timeout = "500ms", pinned = true }}
+        workload = {{ clients = 3, timeout = "500ms", sticky = true }}
         faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "1s" }}]
     """)
     [fact] = [fact for fact in facts_of(run) if "see an outage" in fact.text]

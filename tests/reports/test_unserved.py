@@ -22,7 +22,7 @@ TROUBLED = """
 name = "troubled"
 duration = "5s"
 seed = 1
-workload = { rate = 30, timeout = "2s", pinned = true }
+workload = { rate = 30, timeout = "2s", sticky = true }
 system = { pattern = "raft", nodes = 5 }
 faults = [
     { kind = "partition", groups = [["n1", "n2"], ["n3", "n4", "n5"]], at = "0.6s", duration = "0.8s" },
@@ -36,7 +36,7 @@ SLOW_LEADER = """
 name = "slow-leader"
 duration = "6s"
 seed = 1
-workload = { rate = 10, timeout = "1s", pinned = true }
+workload = { rate = 10, timeout = "1s", sticky = true }
 faults = [{ kind = "delay", target = "leader", amount = "600ms", at = "3s", duration = "2s" }]
 system = { pattern = "raft", options = { election_timeout_min = "1s", election_timeout_max = "2s" } }
 """

@@ -99,7 +99,7 @@ class Terms:
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if recording.info.service.has_terms:
             return None
-        return not_applicable(recording, "The `leader` request has no `answer` that gives the term.")
+        return not_applicable(recording, "The `leader` request has no `extract` that gives the term.")
 
 
 class NamedLeaders:

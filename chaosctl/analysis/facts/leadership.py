@@ -60,7 +60,7 @@ class Overlap(NamedTuple):
 
 
 class LeaderFailure(NamedTuple):
-    """A fault with `until = "takeover"`, the term that it targeted, and the first term of another node during it."""
+    """A fault with `until = "failover"`, the term that it targeted, and the first term of another node during it."""
 
     fault: FaultPeriod
     old_term: LeaderTerm

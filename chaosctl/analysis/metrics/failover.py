@@ -71,7 +71,7 @@ class FailoverTime:
     - A fault that the leader survived on its own does not count.
     - Nor does an operator's command that makes a node the leader, or leaves it so.
     - If there was no failover, the value is a lower bound.
-    - If some faults have `until = "takeover"`, only they count, because others may end before the system reacts.
+    - If some faults have `until = "failover"`, only they count, because others may end before the system reacts.
     - If chaosctl has to poll for the leader, it may see the failover up to `extra.precision_s` seconds late. The
       true value is then in `extra.bounds`, and a threshold between them is `unknown`.
     """

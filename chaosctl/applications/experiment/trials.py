@@ -36,7 +36,7 @@ ANOTHER_USER = "another-user"
 HoldEnd = Literal["timeout", "compensation", "recovery", "timer"]
 RaceEnd = Literal["lock-expiry", "poll"]
 
-Until = Literal[HoldEnd, RaceEnd, "takeover"]
+Until = Literal[HoldEnd, RaceEnd, "failover"]
 """What a trial waits for while it holds a message (`holds.py` and `failover.py` in `execution/injection/`)."""
 
 Failure = Literal["pause", "crash", "isolation"]
@@ -355,9 +355,9 @@ class FailoverTrial(TrialAtMessage):
         when = self.when.as_when()
         match self.by:
             case "pause":
-                return Pause(when=when, target=self.target, until="takeover")
+                return Pause(when=when, target=self.target, until="failover")
             case "crash":
-                return Crash(when=when, target=self.target, until="takeover")
+                return Crash(when=when, target=self.target, until="failover")
             case "isolation":
                 return ResetAll(when=when, target=self.target)
 
@@ -367,7 +367,7 @@ class FailoverTrial(TrialAtMessage):
 
     @property
     def held_until(self) -> Until:
-        return "takeover"
+        return "failover"
 
     @property
     def rival(self) -> str | None:

@@ -22,7 +22,7 @@ def select_trials(warm_up: WarmUp, options: ExploreOptions) -> tuple[list[Planne
             notes.append(f"Requests that --only excludes: {join_names(other_requests)}.")
     left_out_services = [name for name, service in warm_up.services.items() if service.role == "left out"]
     if left_out_services:
-        notes.append(f"Services with leave_out: {join_names(left_out_services)}.")
+        notes.append(f"Services with exclude: {join_names(left_out_services)}.")
 
     plan = default_plan(warm_up, requests)
     additions = thorough_additions(warm_up, requests, plan, MAX_OCCURRENCES)

@@ -612,7 +612,7 @@ class EventualOptions(Options, frozen=True):
     replica_timeout: Timeout = 0.15
     """Time until a replica counts as unresponsive."""
     request_timeout: RequestTimeout = REQUEST_TIMEOUT_S
-    """Time until a node fails a request without enough responses. A client that is not `pinned` resends a failed read
+    """Time until a node fails a request without enough responses. A client that is not `sticky` resends a failed read
     to another node, so it may wait this long for each node.
     """
 

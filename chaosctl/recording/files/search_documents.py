@@ -118,7 +118,7 @@ class SweepDocument(TypedDict):
     is_closed_loop: bool
     """Whether the workload has no rate. Availability is then a share of the clients' time."""
     client_kind: str
-    """Either "failover" or "pinned". Empty without a load."""
+    """Either "failover" or "sticky". Empty without a load."""
     highlight: list[str]
     """The metrics that the experiment names in its thresholds and in `highlight`."""
     wall_s: float
@@ -267,7 +267,7 @@ class ColumnSummary(TypedDict):
     is_closed_loop: bool
     """Whether availability is a share of the clients' time, because the workload has no rate."""
     client_kind: str
-    """Either "failover" or "pinned". Empty without a load."""
+    """Either "failover" or "sticky". Empty without a load."""
     deadline: float
     """The timeout of an operation."""
     exit_code: int

@@ -97,7 +97,7 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     mechanism: str
     """How chaosctl intercepted the traffic between nodes."""
     client_kind: str
-    """Either "failover" or "pinned". Empty without a load."""
+    """Either "failover" or "sticky". Empty without a load."""
     versions: dict[str, Any]
     machine: dict[str, Any]
     complete: bool

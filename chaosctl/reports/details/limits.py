@@ -81,7 +81,7 @@ def largest_gaps(recording: Recording) -> str:
 
 def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
     """Return the default checks that do not fit this run, each with the reason, by their title in a report."""
-    why = 'they need terms: if the leader reports its term, add answer = "term" to `leader`'
+    why = 'they need terms: if the leader reports its term, add extract = "term" to `leader`'
     without_terms = (
         {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "monotonic-terms"), why)
     )

@@ -239,8 +239,8 @@ def _clients_note(document: CompareDocument) -> str:
         return ""
     if len(kinds) == 1:
         return f"Measured with {CLIENT_KINDS[kinds.pop()]}."
-    pinned = [label_text(column["label"]) for column in columns if column["client_kind"] == "pinned"]
-    return printable(f"Clients are pinned in {'; '.join(pinned)}, and fail over in the other variants.")
+    sticky = [label_text(column["label"]) for column in columns if column["client_kind"] == "sticky"]
+    return printable(f"Clients are sticky in {'; '.join(sticky)}, and fail over in the other variants.")
 
 
 # Which metrics get a row.

@@ -109,7 +109,7 @@ class PointSearch:
             nodes = system.replicas()[name]
             first, last = nodes[0], nodes[-1]
             for action, table in system.services[name].actions.items():
-                if table.leave_out or table.start:  # With `start` it is an upgrade, after which another program runs.
+                if table.exclude or table.start:  # With `start` it is an upgrade, after which another program runs.
                     continue
                 targets = ("leader", "leader") if table.leader_only else (first, last)
                 chains += [CrashChain(target, action) for target in targets]

@@ -159,7 +159,7 @@ def _of_application(system: ServiceSystem, plan: list[PlannedStep], random: Rand
     yield from _restart_behind_link(plan, random)
     for name, replicas in system.replicas().items():
         service = system.services[name]
-        if len(replicas) > 1 and not (service.stub or service.leave_out):
+        if len(replicas) > 1 and not (service.stub or service.exclude):
             cluster = _Replicas(replicas, random, is_whole_system=False)
             yield from cluster.crashes()
             if has_peers(system, name):

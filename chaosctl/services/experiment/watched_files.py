@@ -10,7 +10,7 @@ def watched_services(system: ServiceSystem) -> list[str]:
     """Return the services whose crash points `explore` tries: the user's programs, or the server that is tested."""
     names = []
     for name, service in system.services.items():
-        if service.once or service.stub or service.leave_out or service.container:
+        if service.once or service.stub or service.exclude or service.container:
             continue
         if service.start or service is system.tested_server:
             names.append(name)

@@ -130,7 +130,7 @@ def test_two_leaders_at_the_end_give_a_lower_bound_in_the_phases_that_reach_the_
 )
 def test_two_leaders_give_a_lower_bound_if_chaosctl_chose_to_end_their_fault(elected_ms, stepped_down_ms, expected):
     run = with_leaders(Election(elected_ms, "n2", term=2)).event(stepped_down_ms, "n1", "stepped_down")
-    run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "takeover"})
+    run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "failover"})
     assert claims_by_phase(run, "dual-leader-time") == expected
 
 

@@ -80,7 +80,7 @@ def test_nodes_that_report_no_reaction_have_no_detection_time():
 @pytest.mark.parametrize(("elected_ms", "expected"), [(5300, (0.3, False)), (7000, (1, True))])
 def test_only_awaited_failovers_count_if_there_are_any(elected_ms, expected):
     run = with_crash(with_leaders(Election(4000, "n2", term=2), Election(elected_ms, "n3", term=3)))
-    measured = run.fault(5000, 6000, "pause", targets=["n2"], keys={"until": "takeover"}).metric("failover-time")
+    measured = run.fault(5000, 6000, "pause", targets=["n2"], keys={"until": "failover"}).metric("failover-time")
     assert (measured.value, measured.is_lower_bound) == expected
 
 
@@ -170,7 +170,7 @@ def test_a_failover_is_charged_to_its_most_likely_cause(faults, cause):
     assert reactions(run, "failover-time") == [cause]
 
 
-@pytest.mark.parametrize("keys", [{}, {"until": "takeover"}])
+@pytest.mark.parametrize("keys", [{}, {"until": "failover"}])
 def test_a_leader_that_is_hit_as_it_is_elected_is_not_its_own_successor(keys):
     run = RunBuilder().event(1000, "n1", "became_leader", term=1).event(1300, "n2", "became_leader", term=2)
     assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys=keys), "failover-time") == 0.3
@@ -178,7 +178,7 @@ def test_a_leader_that_is_hit_as_it_is_elected_is_not_its_own_successor(keys):
 
 def test_a_stale_leader_from_the_start_of_the_fault_is_no_failover():
     run = with_leaders(Election(1000, "n2", term=0))
-    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "takeover"}), "failover-time") is None
+    assert claim(run.fault(1000, 2000, "pause", targets=["n1"], keys={"until": "failover"}), "failover-time") is None
 
 
 @pytest.mark.parametrize(

@@ -197,7 +197,7 @@ LEADER_CRASH = """
 duration = "3s"
 seed = 1
 system = { pattern = "raft", nodes = 3 }
-workload = { rate = 15, pinned = true }
+workload = { rate = 15, sticky = true }
 faults = [{ kind = "crash", target = "leader", at = "1s", duration = "1s" }]
 expect.thresholds = [{ metric = "availability", min = "99%" }]
 """

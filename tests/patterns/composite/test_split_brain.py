@@ -141,12 +141,12 @@ async def test_failed_failover_does_not_cancel_a_newer_one():
     role, calls = await start_account()
 
     async def start_newer_failover(_seconds: float) -> None:
-        role.takeover_term = 14  # Still running when the failover of term 9 fails.
+        role.failover_term = 14  # Still running when the failover of term 9 fails.
 
     calls.sleep = start_newer_failover
     with pytest.raises(RpcError):
         await role.take_over(9)
-    assert role.takeover_term == 14
+    assert role.failover_term == 14
 
 
 @pytest.mark.trio

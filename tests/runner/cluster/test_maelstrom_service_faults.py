@@ -71,7 +71,7 @@ SEPARATING_FAULTS = {
 
 @pytest.mark.parametrize("fault", SEPARATING_FAULTS.values(), ids=SEPARATING_FAULTS)
 def test_a_fault_can_separate_one_node_from_a_service(simulate, fault):
-    run = simulate(make_experiment(fault), overrides=["workload.pinned=true"])
+    run = simulate(make_experiment(fault), overrides=["workload.sticky=true"])
 
     assert run.verdict == "pass"
     separated = run.metric("availability", phase="faults", node="n1")

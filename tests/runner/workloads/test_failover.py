@@ -15,7 +15,7 @@ system = { pattern = "raft", nodes = 3 }
 workload = { rate = 60, timeout = "1s" }
 """
 
-PINNED = "workload.pinned=true"
+STICKY = "workload.sticky=true"
 
 
 def faults(*tables: str) -> str:
@@ -33,7 +33,7 @@ ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second o
     ("overrides", "expected"),
     [
         pytest.param([faults(CRASH)], 1, id="a crash is noticed at once"),
-        pytest.param([faults(CRASH), PINNED], 2 / 3, id="pinned clients stay"),
+        pytest.param([faults(CRASH), STICKY], 2 / 3, id="sticky clients stay"),
         pytest.param([faults(CRASH), "workload.hang_up=false"], ONE_TIMEOUT_LOST, id="a crash without hang_up"),
         pytest.param([faults(f'{CRASH}, disk = "lose-unsynced"')], ONE_TIMEOUT_LOST, id="a power cut"),
         pytest.param([faults('kind = "pause", target = "follower"')], ONE_TIMEOUT_LOST, id="a pause"),
@@ -179,7 +179,7 @@ def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize(
-    ("arguments", "words"), [([], "clients that fail over"), (["--set", PINNED], "pinned clients")]
+    ("arguments", "words"), [([], "clients that fail over"), (["--set", STICKY], "sticky clients")]
 )
 def test_reports_say_which_clients_ran(program, tmp_path, arguments, words):
     (tmp_path / "raft.toml").write_text(RAFT.replace('"6s"', '"500ms"'))

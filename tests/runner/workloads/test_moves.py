@@ -20,8 +20,8 @@ workload = {{ rate = 60, timeout = "400ms" }}
 SHORT_PAUSE = 'faults=[{ kind = "pause", target = "n2", at = "1s", duration = "50ms" }]'
 
 
-@pytest.mark.parametrize(("overrides", "expected"), [([], 1), (["workload.pinned=true"], 1 / 3)])
-def test_only_pinned_clients_miss_the_one_node_that_serves(simulate, overrides, expected):
+@pytest.mark.parametrize(("overrides", "expected"), [([], 1), (["workload.sticky=true"], 1 / 3)])
+def test_only_sticky_clients_miss_the_one_node_that_serves(simulate, overrides, expected):
     run = simulate(KEEPER, overrides=overrides)
     assert run.verdict == "pass", run.why
     assert run.metric("availability") == pytest.approx(expected, abs=0.01)

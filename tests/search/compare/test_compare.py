@@ -428,7 +428,7 @@ def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
 
 @pytest.mark.parametrize("option", ["--set", "--vary"])
 def test_the_runtime_is_chosen_after_the_overrides(arguments, option):
-    only_processes = [option, 'expect.runtimes=["processes"]', "--set", 'expect.why="it needs real time"']
+    only_processes = [option, 'expect.runtimes=["processes"]', "--set", 'expect.reason="it needs real time"']
     result = run_compare(*arguments, *only_processes, "--dask", "nowhere:1")  # Refused before anything runs.
     assert "this comparison runs on real processes" in str(result.exception)
 

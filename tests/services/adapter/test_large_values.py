@@ -69,12 +69,12 @@ class Memory(System):
     def write(self, client, key, value): self.values[key] = value.encode()
 """
 
-READ = 'operations.read = { get = "/{key}", answer = "value", missing = 404 }\n'
+READ = 'operations.read = { get = "/{key}", extract = "value", missing = 404 }\n'
 WRITE = 'operations.write = { put = "/{key}", body = { value = "{value|text}" } }\n'
 CAS = 'operations.cas = { put = "/{key}", body = { from = "{from|text}", value = "{to|text}" } }\n'
 QUEUE = """
 operations.enqueue = { post = "/", body = { value = "{value|text}" } }
-operations.dequeue = { delete = "/", answer = "value", missing = 404 }
+operations.dequeue = { delete = "/", extract = "value", missing = 404 }
 """
 
 

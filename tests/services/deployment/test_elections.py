@@ -47,14 +47,14 @@ def plan(*overrides, name="election"):
 def run_lock_holders(tmp_path):
     (tmp_path / "lock.py").write_text(LOCK_HOLDER)
     start = json.dumps(["python3", str(tmp_path / "lock.py"), "{listen:8080}"])
-    keys = (f"system.service.start={start}", 'system.service.leader.answer=""', "system.nodes=2", "grace=0s")
+    keys = (f"system.service.start={start}", 'system.service.leader.extract=""', "system.nodes=2", "grace=0s")
     return lambda *overrides: run_one(plan(*keys, *overrides), tmp_path, simulate=False)
 
 
 @pytest.mark.parametrize(
     ("override", "lost"),
     [
-        ('system.service.leader.answer=""', {"election-safety", "monotonic-terms"}),
+        ('system.service.leader.extract=""', {"election-safety", "monotonic-terms"}),
         ("expect.promise=stale-leader", {"leader-steps-down"}),
         ("expect.promise=no-failover", {"failover-completes", "majority-available"}),
     ],
@@ -85,12 +85,12 @@ def test_a_library_with_a_single_address_gets_packets():
 
 def test_only_a_stepwise_run_can_wait_for_a_failover():
     with pytest.raises(BadInput, match="stepwise = true"):
-        plan('faults=[{ kind = "crash", target = "leader", at = "1s", until = "takeover" }]')
+        plan('faults=[{ kind = "crash", target = "leader", at = "1s", until = "failover" }]')
 
 
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize("end", ['restart_after = "100ms"', 'until = "takeover"'])
+@pytest.mark.parametrize("end", ['restart_after = "100ms"', 'until = "failover"'])
 def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     crash = f'faults=[{{ kind = "crash", target = "leader", at = "100ms", {end} }}]'
     result = run_lock_holders(crash, "duration=1500ms", f"stepwise={json.dumps('until' in end)}")

@@ -12,10 +12,10 @@ def test_an_application_cannot_fail_over():
     application = """
     name = "shop"
     system.service = { start = ["true"], ready = "http://{listen:80}/", operations.order = { post = "/orders" } }
-    workload.pinned = false
+    workload.sticky = false
     expect.effects.order = { get = "/orders" }
     """
-    with pytest.raises(BadInput, match=r"workload\.pinned: unknown key .* is for an application"):
+    with pytest.raises(BadInput, match=r"workload\.sticky: unknown key .* is for an application"):
         plan_of(application)
 
 

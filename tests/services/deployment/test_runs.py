@@ -198,7 +198,7 @@ system.nodes = 1
 [system.service]
 start = ["python3", "-m", "store", "{port:80}", "LONG"]
 ready = "http://{listen:80}/"
-operations.read = { get = "/{key}", answer = "items.0.data", missing = "absent" }
+operations.read = { get = "/{key}", extract = "items.0.data", missing = "absent" }
 operations.write = { get = "/{key}/{value}" }
 operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
 """.replace("LONG", "x" * 300)  # An argument that is too long to be a file name.
@@ -210,16 +210,16 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
     ("operation", "message"),
     [
         pytest.param(
-            'read={ get = "/{key}", answer = "items.0.version", missing = "absent" }',
-            'Did you mean answer = "items.0.data"',
+            'read={ get = "/{key}", extract = "items.0.version", missing = "absent" }',
+            'Did you mean extract = "items.0.data"',
             id="wrong-field",
         ),
         pytest.param(
-            'read={ get = "/{key}", answer = "items.0.date", missing = "absent" }',
-            '"version": 1.*Did you mean answer = "items.0.data"',
+            'read={ get = "/{key}", extract = "items.0.date", missing = "absent" }',
+            '"version": 1.*Did you mean extract = "items.0.data"',
             id="misspelt-field",
         ),
-        pytest.param('read={ get = "/{key}", answer = "items.0.data" }', 'set missing = "absent"', id="no-missing"),
+        pytest.param('read={ get = "/{key}", extract = "items.0.data" }', 'set missing = "absent"', id="no-missing"),
         pytest.param('cas={ get = "/{key}/{from}/{to}" }', "Say which body means success", id="no-success"),
         pytest.param(
             'cas={ get = "/{key}/{from}/{to}", success.dome = true }', "Correct `success`", id="misspelt-success"

@@ -34,7 +34,7 @@ def start_with(*arguments):
 def patient_pair(tmp_path):
     """The asynchronous pair with timeouts that no busy machine reaches."""
     program = (EXAMPLE / "pair.py").read_text()
-    for timeout in ("PEER_TIMEOUT_S = ", "TAKEOVER_AFTER_S = "):
+    for timeout in ("PEER_TIMEOUT_S = ", "FAILOVER_AFTER_S = "):
         assert timeout in program
         program = program.replace(timeout, f"{timeout}60 + ")
     (tmp_path / "pair.py").write_text(program)

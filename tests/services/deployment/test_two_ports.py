@@ -36,7 +36,7 @@ def plan(fault, *overrides):
         service.ready = "http://{{listen:80}}/"
         service.leader = {{ get = "/leader" }}
         service.operations.add = {{ post = "/add", body = "[{{element}}]" }}
-        service.operations.read = {{ get = "/", answer = "elements" }}
+        service.operations.read = {{ get = "/", extract = "elements" }}
     """)
     return load_plan(Path("ports.toml"), seed=1, overrides=overrides, simulate=False)
 
@@ -81,7 +81,7 @@ def test_a_port_without_traffic_between_nodes_is_no_pass():
     [
         (f"{ISOLATE}, port = 7002", [], "no service has the port 7002"),
         (f"{ISOLATE}, port = 7001", ["system.service.network=packets"], 'only with network = "streams"'),
-        (f'{ISOLATE}, port = 7001, until = "takeover"', ["stepwise=true"], "need not cause"),
+        (f'{ISOLATE}, port = 7001, until = "failover"', ["stepwise=true"], "need not cause"),
         ('kind = "loss", port = 7001', [], "Use a partition, a delay or a reset"),
         ('kind = "delay", port = 80, message = "add"', [], "selects whole connections"),
     ],

@@ -54,7 +54,7 @@ def action_steps(file):
             ["compact n1", "compact n1, crash n3", "upgrade n1", "upgrade n3, crash n1"],
         ),
         (service(f"{UPGRADE}\n{COMPACT}", 'expect.promise = "no-durability"'), ["compact n1"]),
-        (ETCD + "actions.defragment.leave_out = true", ["compact leader", "compact n1, crash n3"]),
+        (ETCD + "actions.defragment.exclude = true", ["compact leader", "compact n1, crash n3"]),
         (APPLICATION, ["flush api-1", "flush api-1, crash api-2"]),
     ],
 )
@@ -63,9 +63,9 @@ def test_the_default_plan_does_each_safe_action_under_load_and_before_a_crash(fi
 
 
 def test_the_plan_says_why_it_leaves_an_action_out():
-    keys = f'{UPGRADE}\nactions.wipe = {{ post = "/wipe", leave_out = true }}'
+    keys = f'{UPGRADE}\nactions.wipe = {{ post = "/wipe", exclude = true }}'
     left_out = default_plan(load(service(keys, 'expect.promise = "no-durability"'), catalogue())).left_out
-    assert "leave_out = true" in left_out["action-wipe"]
+    assert "exclude = true" in left_out["action-wipe"]
     assert "no-durability" in left_out["action-upgrade"]
 
 
@@ -97,7 +97,7 @@ ENDPOINTS = ENDPOINTS.replace("{keys}", 'endpoints = ["http://10.0.0.1:80"]\nact
         (service('actions.a = { run = ["curl", "{listen:80}"] }'), "does not have. Valid: 8080."),
         (service('actions.a = { start = ["x", { n1 = "1" }] }'), "has no value for n2"),
         (ENDPOINTS, "cannot use `run` for nodes that chaosctl did not start"),
-        (ETCD + "actions.compcat.leave_out = true", 'Did you mean "compact"?'),
+        (ETCD + "actions.compcat.exclude = true", 'Did you mean "compact"?'),
         (ETCD + 'actions.a.start = ["etcd2"]', "cannot be `start` beside `kind`"),
         (service("", operator('command = "a", target = "n1"')), "Declare it in [system.service.actions]."),
         (service(COMPACT, operator('command = "compcat", target = "n1"')), 'Did you mean "compact"?'),

@@ -24,7 +24,7 @@ start = ["python3", "-c", "pass", "{listen:80}", "{peers:80}", "{data}"]
 ready = "http://{listen:80}/"
 """
 OPERATIONS = 'operations = { read = { get = "/{key}", missing = 404 }, write = { put = "/{key}", body = "{value}" } }\n'
-LEADER = 'leader = { get = "/leader", answer = "term" }\n'
+LEADER = 'leader = { get = "/leader", extract = "term" }\n'
 
 STORE = f"[system.service]{PROGRAM}{OPERATIONS}"
 ELECTION = f"[system.service]{PROGRAM}{LEADER}"
@@ -33,7 +33,7 @@ APPLICATION = f"""
 [system.services.mail]
 start = ["python3", "-c", "pass", "{{listen:25}}", "{{peers:25}}"]
 replicas = 2
-leave_out = true
+exclude = true
 [system.services.api]
 start = ["python3", "-c", "pass", "{{listen:80}}", "{{store:80}}", "{{mail:25}}"]
 ready = "http://{{listen:80}}/"
@@ -124,7 +124,7 @@ def test_steps_of_the_default_plan_hit_other_nodes_too():
 
 @pytest.mark.thorough
 def test_safe_actions_are_drawn_for_several_nodes_and_others_never():
-    actions = 'actions = { compact = { post = "/compact" }, wipe = { post = "/wipe", leave_out = true } }'
+    actions = 'actions = { compact = { post = "/compact" }, wipe = { post = "/wipe", exclude = true } }'
     drawn = [fault for fault in drawn_faults(STORE + actions) if isinstance(fault, Operator)]
     assert {fault.command for fault in drawn} == {"compact"}
     assert len({fault.target for fault in drawn}) > 1

@@ -57,7 +57,7 @@ def test_a_stub_gets_faults_only_on_the_calls_to_it():
 
 
 def test_each_replica_of_a_service_that_is_left_out_keeps_its_links():
-    overrides = ["system.services.worker.leave_out=true", "system.services.worker.replicas=2"]
+    overrides = ["system.services.worker.exclude=true", "system.services.worker.replicas=2"]
     (partition,) = (each for each in load_file(SHOP, catalogue(), overrides).faults if each.name == "isolate-db")
     assert all({"worker-1", "worker-2"} <= set(group) for group in partition.groups)
 
@@ -68,7 +68,7 @@ def test_a_recorded_application_loads_without_the_file_that_describes_its_server
 
 
 def test_a_service_that_is_left_out_gets_no_fault():
-    faults = load_file(SHOP, catalogue(), ["system.services.broker.leave_out=true"]).faults
+    faults = load_file(SHOP, catalogue(), ["system.services.broker.exclude=true"]).faults
     assert {"outage-db", "burst-to-db", "half-open"} <= {fault.name for fault in faults}
     for fault in faults:
         if fault.kind == "partition":

@@ -86,7 +86,7 @@ def test_the_isolation_level_selects_the_check(kind, options, promised):
             "lock",
             ["mutual-exclusion", "fencing-tokens", "free-lock-granted"],
         ),
-        ('txn = { post = "/txn", body = "{txn}", answer = "txn" }', "txn-list-append", []),
+        ('txn = { post = "/txn", body = "{txn}", extract = "txn" }', "txn-list-append", []),
         (
             'audit = { get = "/accounts" }\ntransfer = { post = "/from/{from}/to/{to}", body = "{amount}" }',
             "bank",

@@ -28,10 +28,10 @@ bank = { start = [PROGRAM, "bank", "{port:80}"], ready = "http://{listen:80}/" }
 [system.services.api]
 start = [PROGRAM, "api", "{port:80}"]
 ready = "http://{listen:80}/"
-operations.order = { post = "/{id}", answer = "order", retries = 1 }
+operations.order = { post = "/{id}", extract = "order", retries = 1 }
 [expect]
 effects.order = { command = ["cat", "orders"] }
-effects.payment = { get = "/", service = "bank", answer = "payments.*.order" }
-pending.backlog = { get = "/", service = "api", answer = "backlog" }
+effects.payment = { get = "/", service = "bank", extract = "payments.*.order" }
+pending.backlog = { get = "/", service = "api", extract = "backlog" }
 """,
 )

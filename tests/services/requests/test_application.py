@@ -434,8 +434,8 @@ def test_an_unused_server_prevents_a_pass(run, network):
         ('system.services.worker.start=["false"]', "worker exited before it was ready"),
         ('expect.effects.order.command=["cat", "ordres"]', "expect.effects.order: cat failed"),
         ('expect.effects.order.command=["cut", "-c3-", "orders"]', "expect.effects.order lists only others"),
-        ("system.services.api.operations.order.answer=id", 'Did you mean answer = "order"'),
-        ("expect.pending.backlog.answer=payments.*.order", "must return one number"),
+        ("system.services.api.operations.order.extract=id", 'Did you mean extract = "order"'),
+        ("expect.pending.backlog.extract=payments.*.order", "must return one number"),
     ],
 )
 def test_a_wrong_file_ends_the_run_before_the_first_fault(run, override, message):

@@ -36,7 +36,7 @@ def describe_request(step: ScenarioStep, runs: list[ObservedRun], resized_tables
         name=step.name,
         status=step.status,
         is_operation=bool(step.scenario.operation),
-        is_only_passed_on=(program.stub or program.leave_out) and not is_way_in,
+        is_only_passed_on=(program.stub or program.exclude) and not is_way_in,
         is_safe=step.is_safe,
         is_idempotent=step.is_idempotent,
         is_async=step.is_async,
@@ -57,7 +57,7 @@ def describe_application(harness: Harness) -> None:
     for name, nodes in system.replicas().items():
         table = system.services[name]
         service = KnownService(role="api" if name in called else "worker", replicas=len(nodes))
-        if table.leave_out:
+        if table.exclude:
             service.role = "left out"
         elif table.kind:
             service.role = "server"

@@ -8,7 +8,7 @@ A *matcher* is a TOML value:
     { error.code = 7 }                the JSON value at a path, which may have `contains` too
     { status = 500, code = "busy" }   all of these
     [503, { code = "busy" }]          any of these
-    "absent"                          a success that has nothing at `answer`
+    "absent"                          a success that has nothing at `extract`
 
 Values are compared as text. Many bodies have a field "status", so only a number means the status of HTTP:
 `{ status = "ok" }` and `{ status = "0" }` look into the body.

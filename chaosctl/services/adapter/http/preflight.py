@@ -3,7 +3,7 @@
 No fault is active then. So if a read does not return what was just written, the file is probably wrong:
 
     system.service.operations.read: GET /kv/7: status 200 '{"value": 5}': expected the written value 5 at "val".
-    Did you mean answer = "value"?
+    Did you mean extract = "value"?
 
 The runner sends an `Expectation` along with the operation. Only the adapter sees the whole body, so only it can suggest
 a better JSON path.
@@ -61,7 +61,7 @@ class Expectation(msgspec.Struct, frozen=True):
         """Raise RequestMismatch unless the value of an exchange fits. None means that the service has no value."""
         if self.fits(value) or (value is None and self.may_be_missing):
             return
-        path = exchange.request.answer
+        path = exchange.request.extract
         place = f'at "{path}"' if path else "as the whole response"
         raise RequestMismatch(f"{exchange.summary}: expected {self} {place}.", hint=self._hint_for(value, exchange))
 
@@ -71,7 +71,7 @@ class Expectation(msgspec.Struct, frozen=True):
         # None usually means that the service has no value, and then no other path helps. But with missing = "absent",
         # a wrong path gives None too.
         if value is not None or any(item.lacks_answer for item in exchange.request.matchers.missing):
-            hint = suggest_path(exchange.document, exchange.request.answer, self.fits)
+            hint = suggest_path(exchange.document, exchange.request.extract, self.fits)
         if not hint and value is ABSENT and self.may_be_missing:
             hint = ' If this response means that no value exists, set missing = "absent".'
         if not hint and isinstance(value, str) and self.may_be_missing:

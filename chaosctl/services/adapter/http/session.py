@@ -141,11 +141,11 @@ class HttpSession:
         """Send the `login` request, and return the new token."""
         exchange = self.secret_exchange("login", request, self.send(request, self._node_values))
         exchange.raise_unless_accepted()
-        token = exchange.answer
+        token = exchange.extracted
         if token is ABSENT:
-            hint = suggest_path(exchange.document, request.answer, lambda value: isinstance(value, str))
-            raise RequestMismatch(f'{exchange.summary} has no "{request.answer}".', hint=hint)
-        if request.answer and not as_text(token).isprintable():
+            hint = suggest_path(exchange.document, request.extract, lambda value: isinstance(value, str))
+            raise RequestMismatch(f'{exchange.summary} has no "{request.extract}".', hint=hint)
+        if request.extract and not as_text(token).isprintable():
             raise RequestMismatch(f"{exchange.summary}: the token has control characters")
         return " ".join(as_text(token or "").split())  # The token goes into a header, so it must be one line.
 

@@ -54,7 +54,7 @@ KEYS_BY_FORM = {
     _Form.START: ("start", "kill_after"),
     _Form.BUILT_IN: ("timeout", "leader_only"),
 }
-"""The keys that each form of action reads, beside `leave_out`."""
+"""The keys that each form of action reads, beside `exclude`."""
 
 
 def check_actions(
@@ -165,7 +165,7 @@ def _check_keys(
 ) -> None:
     (form,) = _forms(action)
     for key in action.model_dump(exclude_defaults=True, warnings=False):
-        if key not in (*KEYS_BY_FORM[form], "leave_out"):
+        if key not in (*KEYS_BY_FORM[form], "exclude"):
             scope.diagnostics.add((*path, key), f"has no effect on {form}. Remove it.", at_key=True)
 
     if scope.experiment.system.has_leader_request:

@@ -34,7 +34,7 @@ def test_a_failed_leader_must_get_a_successor(run, verdict):
 )
 def test_only_the_repetition_of_a_missed_failover_counts(later, verdict):
     run = polled(f"@1500 n1 {QUITS}; @3100 n1 {LEADS}; {later}", 3000)
-    run.fault(7000, 9000, name="again", targets=["n1"], keys={"until": "takeover"})
+    run.fault(7000, 9000, name="again", targets=["n1"], keys={"until": "failover"})
     assert run.check("failover-completes").result == verdict
 
 

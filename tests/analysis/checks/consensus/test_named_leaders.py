@@ -22,7 +22,7 @@ def agreement(events):
 
 HEALTHY = says("n2", "n1") + says("n3", "n1")
 NOBODY = says("n2") + says("n3")
-TAKEOVER = f"@1500 n1 stepped_down; {says('n1', 'n2')} n2 became_leader term=0; {says('n2', 'n2')}"
+FAILOVER = f"@1500 n1 stepped_down; {says('n1', 'n2')} n2 became_leader term=0; {says('n2', 'n2')}"
 RESTART = "@1000 !n3 killed; @2000 !n3 started incarnation=1; !n3 ready incarnation=1;"
 
 
@@ -30,7 +30,7 @@ RESTART = "@1000 !n3 killed; @2000 !n3 started incarnation=1; !n3 ready incarnat
     "events",
     [
         HEALTHY,
-        f"{HEALTHY} {TAKEOVER} {says('n3')} @7000 {says('n3', 'n2')}",
+        f"{HEALTHY} {FAILOVER} {says('n3')} @7000 {says('n3', 'n2')}",
         f"{HEALTHY} {RESTART} {says('n3/1', 'n1', own_id='new')}",
         f"{NOBODY} @5000 {HEALTHY}",
     ],
@@ -44,7 +44,7 @@ def test_followers_may_learn_their_leader_late(events):
     [
         (f"{HEALTHY} {RESTART} {says('n3/1')}", "n3: none"),
         (f"{HEALTHY} @1500 {NOBODY}", "n2: none, n3: none"),
-        (f"{HEALTHY} {TAKEOVER}", "n2: n2, n3: n1"),
+        (f"{HEALTHY} {FAILOVER}", "n2: n2, n3: n1"),
         (f"{HEALTHY} @1500 {says('n3', 'n9')}", 'n3: "id-n9"'),
         (f"{HEALTHY} @1500 n3 leader_answer values={{}}", "n3: none"),  # It hangs.
         (says("n2", "n3") + says("n3", "n2"), "n2: n3, n3: n2"),
@@ -63,7 +63,7 @@ def test_a_follower_without_the_right_leader_fails(events, names):
         NOBODY,
         says("n2", "n2") + says("n3", "n3"),
         says("n2", "none") + says("n3", "none"),
-        f"{NOBODY} {TAKEOVER}",
+        f"{NOBODY} {FAILOVER}",
         f"{NOBODY} @1500 {says('n3', 'n1')} {says('n3')}",
         says("n2", "n1", own_id="7") + says("n2", "n1", own_id="8"),
     ],

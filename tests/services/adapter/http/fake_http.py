@@ -22,9 +22,9 @@ POLL_S = 0.01
 TRICKLE_S = 0.005
 
 OPERATIONS = {
-    "read": {"method": "GET", "path": "/kv/{key}", "answer": "node.value", "missing": 404},
+    "read": {"method": "GET", "path": "/kv/{key}", "extract": "node.value", "missing": 404},
     "write": {"method": "PUT", "path": "/kv/{key}", "body": {"new": "{value}"}, "refused": [503]},
-    "dequeue": {"method": "DELETE", "path": "/first", "answer": "message", "missing": 404},
+    "dequeue": {"method": "DELETE", "path": "/first", "extract": "message", "missing": 404},
 }
 
 

@@ -37,4 +37,4 @@ def test_a_query_takes_all_matches_and_no_missing_list_for_an_empty_one(path, id
 def test_the_suggested_path_finds_the_value_at_any_key(key):
     document = {key: [5]}
     hint = suggest_path(document, "value", lambda value: value == 5)
-    assert value_at(document, json.loads(hint.removeprefix(" Did you mean answer = ").removesuffix("?"))) == 5
+    assert value_at(document, json.loads(hint.removeprefix(" Did you mean extract = ").removesuffix("?"))) == 5
