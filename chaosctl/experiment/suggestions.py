@@ -4,6 +4,7 @@ import difflib
 import os
 from collections.abc import Collection, Iterable, Sequence
 
+from chaosctl.experiment.renames import RENAMES, new_names, rename_hint
 from chaosctl.experiment.values import short_toml_text
 
 MIN_SIMILARITY = 0.65
@@ -105,6 +106,7 @@ SYNONYMS = {
 """For each of our names, the words that textbooks and other tools use, separated by spaces.
 
 A synonym in a file is still an error, because each thing has only one name. But the error suggests our name.
+Our own former names are in `RENAMES`.
 """
 
 
@@ -116,7 +118,9 @@ def unknown_name_text(noun: str, word: str, names: Sequence[str], key: str = "")
     hint = suggestion(word, names) if names else f" There is no {noun}."
     if key and (name := synonym_of(word, names)):
         hint = f' Write {key} = "{name}".'
-    return f"unknown {noun} {short_toml_text(word)}.{hint}"
+    # A check or a metric has one name everywhere, so its new name is right even if `names` does not offer it.
+    successors = RENAMES[noun].get(word, []) if noun in ("check", "metric") else names
+    return f"unknown {noun} {short_toml_text(word)}.{rename_hint(word, successors) or hint}"
 
 
 def unset_variable_text(name: str) -> str:
@@ -127,6 +131,8 @@ def unset_variable_text(name: str) -> str:
 
 def suggestion(word: str, names: Sequence[str]) -> str:
     """Return a hint with a leading space: the closest name, or else all names if there are few. May be empty."""
+    if hint := rename_hint(word, names):
+        return hint
     closest = nearest_name(word, names)
     if closest is not None:
         return f' Did you mean "{closest}"?'
@@ -214,7 +220,10 @@ def similar_name(word: str, names: Iterable[str]) -> str | None:
 
 
 def synonym_of(word: str, names: Collection[str]) -> str | None:
-    """Return the one of `names` that is our term for `word`, or None."""
+    """Return the one of `names` that is our term for `word`, or has replaced it, or None."""
+    for name in new_names(word):
+        if name in names:
+            return name
     for name, synonyms in SYNONYMS.items():
         if name in names and _normalize(word) in synonyms.split():
             return name

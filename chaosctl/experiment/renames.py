@@ -1,0 +1,160 @@
+"""The former names of checks, metrics, keys and so on, so that an error can say what each is now called.
+
+A former name is never accepted. CHANGELOG.md has the same table, and a test compares the two.
+"""
+
+from collections.abc import Collection
+
+RENAMES = {
+    "check": {
+        "acknowledged-kept": ["durability"],
+        "orders-kept": ["durability"],
+        "acknowledged-messages": ["no-lost-messages"],
+        "acknowledged-copied": ["replicated-before-ack"],
+        "durable-answers": ["fsync-before-ack"],
+        "statement-order": ["linearizable-ledger"],
+        "minority-silent": ["quorum-required"],
+        "majority-goes-on": ["majority-available"],
+        "quorum-backed": ["elected-by-quorum"],
+        "single-effect": ["idempotency"],
+        "one-effect-a-task": ["idempotency"],
+        "sold-once": ["idempotency"],
+        "one-effective-leader": ["fencing"],
+        "one-leader-serves": ["fencing"],
+        "obedience": ["worker-fencing"],
+        "log-agreement": ["state-machine-safety"],
+        "terms-grow": ["monotonic-terms"],
+        "one-vote-a-term": ["one-vote-per-term"],
+        "one-value-a-ballot": ["one-value-per-ballot"],
+        "leader-in-the-end": ["eventual-leader"],
+        "leader-agreed": ["leader-agreement"],
+        "leader-replaced": ["failover-completes"],
+        "leases-disjoint": ["no-overlapping-leases"],
+        "nothing-in-doubt": ["no-in-doubt-transactions"],
+        "nothing-left": ["no-stuck-messages"],
+        "nothing-reserved": ["no-dangling-reservations"],
+        "refusals-justified": ["no-spurious-aborts"],
+        "ack-truth": ["response-matches-outcome"],
+        "acks-settled": ["response-matches-acceptance"],
+        "monotone-states": ["valid-transitions"],
+        "never-overdrawn": ["no-double-spend"],
+        "never-oversold": ["no-overselling"],
+        "heuristics-told": ["heuristics-reported"],
+        "discarded-for-good": ["no-resurrected-versions"],
+        "eventual-reads": ["eventual-consistency"],
+        "single-delivery": ["at-most-once"],
+        "counter-sums": ["counter-bounds"],
+        "counter-current": ["counter-no-stale-reads"],
+        "soft-state-bounded": ["bounded-staleness"],
+        "recovery-point": ["no-lost-tasks-on-failover"],
+        "manual-means-manual": ["no-automatic-failover"],
+        "reconciles-exactly": ["reconciliation"],
+        "answers": ["well-formed-responses"],
+    },
+    "metric": {
+        "detect-time": ["detection-time"],
+        "recovery-time": ["recovery-after-fault"],
+        "elections": ["leader-changes"],
+        "damaging-writes": ["unfenced-writes"],
+        "busy-share": ["utilization"],
+        "syncs-per-operation": ["fsyncs-per-operation"],
+        "duplicates-absorbed": ["deduplicated-messages"],
+        "tasks-repeated": ["duplicate-executions"],
+        "premature-beliefs": ["premature-decisions"],
+        "ballots-wasted": ["failed-ballots"],
+        "overdrawn": ["overdraft"],
+    },
+    "pattern": {
+        "message-transaction": ["transactional-message"],
+    },
+    "option": {
+        "switch": ["failover"],
+        "rule": ["quorum"],
+        "suspect": ["failure_timeout"],
+        "limit": ["max_balance"],
+        "opening": ["balance"],
+        "tries": ["max_attempts"],
+        "heartbeat": ["heartbeat_interval"],
+        "retry": ["retry_interval"],
+        "poll": ["poll_interval"],
+        "gossip": ["gossip_interval"],
+        "checkpoint": ["checkpoint_interval"],
+        "reconcile": ["reconcile_interval"],
+        "refresh": ["refresh_interval"],
+        "renewal": ["renewal_interval"],
+        "start_cost": ["startup_time"],
+        "assign_cost": ["assign_time"],
+        "work": ["task_time"],
+        "stamps": ["timestamps"],
+        "expiry": ["ttl"],
+        "gather": ["sync_timeout"],
+        "answer_timeout": ["response_timeout"],
+        "phase_1": ["prepare_quorum"],
+        "phase_2": ["accept_quorum"],
+        "half_timeout": ["send_timeout"],
+        "check_after": ["check_back_after"],
+    },
+    "key": {
+        "answer": ["extract"],
+        "leave_out": ["exclude"],
+        "why": ["reason"],
+        "pinned": ["sticky"],
+    },
+    "value": {
+        "takeover": ["failover"],
+    },
+    "role": {
+        "resource-manager": ["participant"],
+        "transaction-manager": ["coordinator"],
+        "till": ["payment"],
+    },
+    "message": {
+        "done": ["try_ok", "confirm_ok", "cancel_ok"],
+    },
+    "variant": {
+        "no-dedup": ["not-idempotent"],
+        "no-idempotence": ["not-idempotent"],
+        "sells-again": ["not-idempotent"],
+        "takes-twice": ["not-idempotent"],
+        "no-check": ["no-check-back"],
+        "heur-commit": ["heuristic-commit"],
+        "spares-the-unanswered": ["no-compensation-on-timeout"],
+        "no-suspension": ["accepts-late-try", "accepts-late-step"],
+        "no-fence": ["unrecorded-rollback", "no-fencing"],
+        "no-epoch": ["no-fencing"],
+        "answers-first": ["ack-before-replication", "ack-before-fsync"],
+        "acknowledges-first": ["ack-before-fsync"],
+    },
+}
+"""The new names, by kind and former name.
+
+Of several new names, the first one that a pattern has is meant. Only a message was split into all of its new names.
+"""
+
+
+def new_names(word: str) -> list[str]:
+    """Return all names that have replaced `word`."""
+    names = []
+    for renames in RENAMES.values():
+        names += renames.get(word, [])
+    return names
+
+
+def rename_hint(word: str, valid_names: Collection[str]) -> str:
+    """Return ` It is now called "sticky".`, with its leading space, or "" if none of `valid_names` has replaced `word`.
+
+    Only valid names count, because a word such as "limit" was renamed in one table, and never existed in the others.
+    """
+    names = [name for name in new_names(word) if name in valid_names]
+    if word not in RENAMES["message"]:
+        names = names[:1]
+    return f" It {now_called(names)}." if names else ""
+
+
+def rename_notes(word: str) -> list[str]:
+    """Return a sentence for each kind of thing that was called `word`."""
+    return [f'The {kind} "{word}" {now_called(names[word])}.' for kind, names in RENAMES.items() if word in names]
+
+
+def now_called(names: Collection[str]) -> str:
+    return "is now called " + " or ".join(f'"{name}"' for name in names)
