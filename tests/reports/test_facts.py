@@ -161,7 +161,7 @@ def test_pause_between_two_failures_is_not_told_as_an_outage(store):
 
 def test_fault_names_the_role_that_only_some_nodes_have(tmp_path):
     lines = check_every_line(simulate_into(tmp_path, "two-phase-commit/log-after-send"))
-    assert "n1 (transaction-manager) crashes" in lines
+    assert "n1 (coordinator) crashes" in lines
 
 
 def degraded(fails):

@@ -45,7 +45,7 @@ class HeuristicCommit(ResourceManager):
 
 
 class NeverAsks(ResourceManager):
-    """Waits for the decision and never asks for it. If the manager crashes, rows stay locked."""
+    """Waits for the decision and never asks for it. If the coordinator crashes, rows stay locked."""
 
     violates = "no-in-doubt-transactions"
 

@@ -158,5 +158,5 @@ def _caption(info: RunInfo) -> str:
 
 def _special_roles(node: str, info: RunInfo) -> tuple[str, ...]:
     """Return the roles of a node that not all nodes have, and that its name does not tell."""
-    special = (role for role, nodes in info.placement.items() if node in nodes and len(nodes) < len(info.nodes))
+    special = (role for role, nodes in info.special_roles().items() if node in nodes)
     return tuple(role for role in special if role != node)

@@ -329,10 +329,10 @@ def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
     if node in leaders:
         return ("leader",)
     # Roles that every node has do not tell the nodes apart, so we show them only if there are no others.
-    special_roles = [role for role, nodes in info.placement.items() if len(nodes) < len(info.nodes)]
-    shown_roles = special_roles or list(info.placement)
-    roles = tuple(role for role in shown_roles if node in info.placement[role])
-    if special_roles and roles and leaders.intersection(info.placement[roles[0]]):
+    special_roles = info.special_roles()
+    shown_roles = special_roles or info.shown_roles()
+    roles = tuple(role for role in shown_roles if node in shown_roles[role])
+    if special_roles and roles and leaders.intersection(shown_roles[roles[0]]):
         return ("standby",)  # It shares a special role with the leader, and so can replace it.
     # In a system with leaders, we name only the first role of each other node.
     return roles[:1] if info.leader_event else roles

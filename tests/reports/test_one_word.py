@@ -1,0 +1,49 @@
+"""One screen uses one word for one thing, so that a reader never wonders whether two words mean two nodes."""
+
+import io
+import re
+
+import pytest
+from rich.console import Console
+
+from chaosctl.experiment.library import built_in_file, experiment_names
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.reports.terminal import full, screen
+from chaosctl.runner.catalogue import catalogue
+
+SYNONYMS = [
+    ("leaders?", "primary|primaries"),
+    ("coordinators?", "(transaction-)?managers?"),
+    ("coordinators?", "orchestrators?"),
+    ("participants?", r"resource[-\s]+managers?"),
+]
+
+IN_CI = ("primary-backup/automatic-crash", "two-phase-commit/log-after-send")
+
+
+def has_word(text, word):
+    """Return whether the word stands alone, and is not only part of a name such as primary-backup, or of a point."""
+    return re.search(rf"(?<![\w/-])({word})(?![\w/-]|\.\w)", text, re.IGNORECASE) is not None
+
+
+def mixed_words(text):
+    return [words for words in SYNONYMS if all(has_word(text, word) for word in words)]
+
+
+def _row(name):
+    return pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
+
+
+@pytest.mark.parametrize("name", [_row(name) for name in experiment_names()])
+def test_reports_of_a_built_in_experiment_use_one_word_for_one_thing(name, simulated):
+    experiment = load_file(built_in_file(name), catalogue())
+    console = Console(file=io.StringIO(), width=120)
+    if isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes:
+        run = simulated(name)
+        screen.render(run, console)
+        full.render(run, console, show_all=True)
+    elif any(fault.target == "leader" for fault in experiment.faults):
+        console.print("n1 (leader)")  # Real servers take too long here, but every report describes such a fault so.
+    text = f"{experiment.description}\n{console.file.getvalue()}"
+    assert not mixed_words(text), text
