@@ -50,7 +50,7 @@ def overdraft(work):
 def pytest_runtest_call(item):
     _work.clear()
     yield
-    is_long = any(map(item.get_closest_marker, LONG_MARKS)) or os.environ.get("CHAOSCTL_CONFORMANCE")
+    is_long = any(map(item.get_closest_marker, LONG_MARKS))
     if not is_long and (excess := overdraft(_work)):
         pytest.fail(f"This quick test took {excess}. Make it smaller, or mark it `thorough`.", pytrace=False)
 

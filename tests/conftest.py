@@ -6,15 +6,12 @@ import random
 import re
 import signal
 import sys
-import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from itertools import count, groupby
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -34,7 +31,7 @@ from chaosctl.support import garbage_collector
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.user_code import UserCode
 
-pytest_plugins = ["tests.budget", "tests.shards"]
+pytest_plugins = ["pytester", "tests.budget", "tests.levels", "tests.shards"]
 
 # pytest explains a failed `assert` only in test modules, and in those that it is told about.
 pytest.register_assert_rewrite(
@@ -57,14 +54,6 @@ settings.load_profile("any-machine")  # No test may fail because of a busy machi
 SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.startswith("chaosctl."))
 """The built-in patterns, without those that tests register."""
 
-IS_FULL = bool(os.environ.get("CHAOSCTL_CONFORMANCE"))
-"""True under `make conformance`. Otherwise the tests marked `scaled` run a shorter version."""
-
-ROTATION_DAYS = 14
-
-ROTATION = os.environ.setdefault("CHAOSCTL_ROTATION", str(datetime.now(UTC).toordinal() % ROTATION_DAYS))
-"""The day for `has_turn`: a number, or "all". Workers inherit it, even across midnight."""
-
 HANG_TIMEOUT_S = 240
 """Seconds after which a process counts as hung. On a busy machine, starting alone can take a minute."""
 
@@ -82,10 +71,6 @@ clients = 1
 verdict = "pass"
 """
 """A minimal experiment that passes."""
-
-
-def pytest_report_header() -> list[str]:
-    return [f"rotating sample: CHAOSCTL_ROTATION={ROTATION}"] if IS_FULL else []
 
 
 @pytest.hookimpl(trylast=True)
@@ -112,25 +97,12 @@ def pytest_collection():
 
 
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Set the order of the tests, and the groups that xdist gives to one worker."""
-    _leave_later_rows_to_conformance(items)
-    if IS_FULL:
+    if config.option.markexpr.startswith("conformance"):
         _spread_evenly(items)
     else:
         _group_by_file(items)
-
-
-def _leave_later_rows_to_conformance(items: list[pytest.Item]) -> None:
-    """Apply the mark `ci_rows(count)`: of the rows of a test that CI would run, it runs only the first few."""
-    row_counts: Counter[str] = Counter()
-    for item in items:
-        mark = item.get_closest_marker("ci_rows")
-        if mark and not item.get_closest_marker("conformance"):
-            function = item.nodeid.partition("[")[0]
-            row_counts[function] += 1
-            if row_counts[function] > mark.args[0]:
-                item.add_marker(pytest.mark.conformance)
 
 
 def _group_by_file(items: list[pytest.Item]) -> None:
@@ -174,21 +146,6 @@ EXPERIMENTS = {
 """Every experiment with a pattern by its name: those that are built in, then those that only tests need."""
 
 
-def has_turn(name: str, rotation: str = ROTATION) -> bool:
-    """Return True on one of ROTATION_DAYS. The name alone decides, so that a new test takes no other's turn."""
-    return rotation == "all" or zlib.crc32(name.encode()) % ROTATION_DAYS == int(rotation) % ROTATION_DAYS
-
-
-def every_third(rows: Iterable[Any]) -> list[Any]:
-    """Return rows of a test's parameters: CI runs every third, and `make conformance` the others."""
-    return [
-        pytest.param(
-            *(row if isinstance(row, tuple) else (row,)), marks=[pytest.mark.conformance] if number % 3 else []
-        )
-        for number, row in enumerate(rows)
-    ]
-
-
 _disturbances: list[str] = []
 
 
@@ -213,13 +170,6 @@ def pytest_runtest_call(item: pytest.Item):
             pytest.skip(f"{item.name} is undecided. {' '.join(dict.fromkeys(_disturbances))}")
     finally:
         _disturbances.clear()
-
-
-def quick_first(quick_count: int, rows: Iterable[Any]) -> list[Any]:
-    """Return plain rows of a test's parameters: `make test` runs the first few, and CI all."""
-    rows = list(rows)
-    others = [row if isinstance(row, tuple) else (row,) for row in rows[quick_count:]]
-    return [*rows[:quick_count], *(pytest.param(*row, marks=pytest.mark.thorough) for row in others)]
 
 
 def is_as_expected(verdict: VerdictDocument, violates: Iterable[str] = ()) -> bool:

@@ -33,19 +33,11 @@ def bench(monkeypatch):
 SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application", "compose", "search_time")]
 """The others are run by the tests of applications."""
 
-SLOW_SCRIPTS = ("crash_points", "growth", "election_timeout", "failure_detectors", "staleness")
 
-
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci={"script": ["etcd"]})
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    "script",
-    [
-        pytest.param(name, marks=[pytest.mark.conformance] if name in SLOW_SCRIPTS else [])
-        for name in SCRIPTS_WITHOUT_TRIALS
-    ],
-)
+@pytest.mark.parametrize("script", SCRIPTS_WITHOUT_TRIALS)
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
     assert_tiny_run_works(script)
 

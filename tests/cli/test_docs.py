@@ -1,7 +1,7 @@
 """README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere.
 
 A page may show the output of a command, as text or as a table (scripts/write_tables.py). Of such an output, `written`
-is what the page says, and `today()` is what the command prints now. `make conformance` sets IS_FULL, and then runs
+is what the page says, and `today()` is what the command prints now. `make conformance` runs
 every command as written. CI shortens the slow ones.
 """
 
@@ -23,7 +23,7 @@ from chaosctl.recording.files.search_documents import label_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import list_columns
 from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
-from tests.conftest import IS_FULL, is_undecided
+from tests.conftest import is_undecided
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
@@ -152,11 +152,12 @@ def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), HOW_TO_UPDATE
 
 
-@pytest.mark.scaled
+@pytest.mark.rows(ci={"size": ["short"]})
+@pytest.mark.parametrize("size", ["short", "long"])
 @pytest.mark.parametrize("table", TABLES, ids=lambda table: table.command)
-def test_tables_match_their_commands(table):
+def test_tables_match_their_commands(table, size):
     """`make conformance` compares the values too, which takes minutes."""
-    if IS_FULL and table.page.name != "results.zh.md":  # Another test compares that with the English page.
+    if size == "long" and table.page.name != "results.zh.md":  # Another test compares that with the English page.
         assert list(table.written) == table.today(), HOW_TO_UPDATE
     options = _options_of_compare(write_tables.arguments(table.command)[1:])
     columns = list_columns(options["experiments"], [], options["vary"] or [])
@@ -191,18 +192,19 @@ def checkout(tmp_path):
     return tmp_path
 
 
-@pytest.mark.ci_rows(2)
-@pytest.mark.scaled
+PAGES_TO_RUN = [page for page in PAGES if page.name not in ("extend.md", TRANSACTIONS)]
+
+
+@pytest.mark.rows(ci={"size": ["short"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "page",
+    ("page", "size"),
     [
-        pytest.param(page, id=page.name, marks=IN_REAL_TIME if IS_FULL else [])
-        for page in PAGES
-        if page.name not in ("extend.md", TRANSACTIONS)
+        *(pytest.param(page, "short", id=f"{page.name}-short") for page in PAGES_TO_RUN[:2]),
+        *(pytest.param(page, "long", id=f"{page.name}-long", marks=IN_REAL_TIME) for page in PAGES_TO_RUN),
     ],
 )
-def test_commands_exit_as_documented(page, checkout):
+def test_commands_exit_as_documented(page, size, checkout):
     """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
 
     Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
@@ -226,8 +228,8 @@ def test_commands_exit_as_documented(page, checkout):
         if words[0] == "play":  # It would wait for a player. tests/play/test_guide.py makes the moves of the guide.
             Game(words[1], [], on_processes=False)
             continue
-        arguments = words if IS_FULL else fast_version(words)
-        if not IS_FULL and page.name == "results.md" and arguments[0] == "compare":  # Together 40 simulations.
+        arguments = words if size == "long" else fast_version(words)
+        if size == "short" and page.name == "results.md" and arguments[0] == "compare":  # Together 40 simulations.
             arguments = ["validate", *_options_of_compare(arguments[1:])["experiments"]]
         result = CliRunner().invoke(app, arguments)
         only_validates = arguments[0] == "validate" or "--print" in arguments
@@ -285,9 +287,10 @@ def test_github_workflow_is_valid():
         )
 
 
-@pytest.mark.scaled
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
-def test_commands_in_descriptions_are_valid():
+@pytest.mark.parametrize("size", ["short", "long"])
+def test_commands_in_descriptions_are_valid(size):
     """`make conformance` runs them, with one seed; CI sees that their options and files exist."""
     command_texts = set()
     for name in library.experiment_names():
@@ -297,7 +300,7 @@ def test_commands_in_descriptions_are_valid():
 
     for text in sorted(command_texts):
         command, *words = shell_split(text, ROOT)[1:]
-        if IS_FULL:
+        if size == "long":
             assert CliRunner().invoke(app, fast_version([command, *words])).exit_code in {0, 1}, text
         parameters = get_command(app).get_command(None, command).params
         known_options = {option for parameter in parameters for option in parameter.opts}
@@ -305,12 +308,13 @@ def test_commands_in_descriptions_are_valid():
         assert [word for word in words if word.endswith(".toml") and not (ROOT / word).is_file()] == [], text
 
 
-@pytest.mark.scaled
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.processes
-def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
+@pytest.mark.parametrize("size", ["short", "long"])
+def test_the_demo_shows_the_loss_and_its_prevention_on_one_page(size):
     program = ROOT / "examples" / "split-brain" / "demo.py"
-    options = [] if IS_FULL else ["--simulate"]  # Beside other tests, real processes would run in slow motion.
+    options = [] if size == "long" else ["--simulate"]  # Beside other tests, real processes would run in slow motion.
     result = subprocess.run([sys.executable, program, *options], check=True, capture_output=True, text=True)
     assert "acknowledged writes were lost" in result.stdout
     assert "acknowledged nothing and rejected" in result.stdout

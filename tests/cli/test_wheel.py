@@ -1,6 +1,6 @@
 """The commands of the README work in an empty folder, with chaosctl installed from its wheel.
 
-doc_commands.py explains what counts as a command, and how CI shortens it.
+doc_commands.py explains what counts as a command.
 """
 
 import os
@@ -16,8 +16,8 @@ import pytest
 from chaosctl.play.server import FILES
 from chaosctl.services.servers.system import load_system
 from scripts.write_tables import save_files
-from tests.cli.doc_commands import FIRST_EXAMPLES, NOT_RUN, fast_version, find_commands
-from tests.conftest import IS_FULL, is_undecided
+from tests.cli.doc_commands import FIRST_EXAMPLES, NOT_RUN, find_commands
+from tests.conftest import is_undecided
 from tests.play.player import playing
 
 ROOT = Path(__file__).parents[2]
@@ -49,9 +49,7 @@ def chaosctl(environment, monkeypatch):
 
 
 @pytest.mark.conformance
-@pytest.mark.scaled
 def test_commands_of_the_readme_need_no_checkout(chaosctl, environment):
-    """CI only validates the experiments that need real time. `make conformance` runs them."""
     if install_command := load_system("postgresql").install_command() or load_system("redis").install_command():
         pytest.skip(install_command)
     save_files(ROOT / "README.md", Path())
@@ -62,7 +60,7 @@ def test_commands_of_the_readme_need_no_checkout(chaosctl, environment):
             with playing(*command.words[2:], program=[environment / "bin/chaosctl"]) as player:
                 assert all(player.request(name) for name in FILES)
             continue
-        words = command.words[1:] if IS_FULL else fast_version(command.words[1:])
+        words = command.words[1:]
         result = chaosctl(*words)
         expected = 0 if words[0] == "validate" else command.exit_code
         if not is_undecided(command.text, result.returncode, result.stdout):

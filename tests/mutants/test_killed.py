@@ -14,14 +14,12 @@ from tests.mutants.hunt import HuntJob, SearchLimit, hunt, planted_bugs
 from tests.mutants.mutant import edited_sources, failure_names, installed, schedule_text
 from tests.mutants.table import CONTROLS, MUTANTS
 
-
-def _marks(mutant):
-    """CI runs the first mutant of each pattern, and `make conformance` the others."""
-    is_first = mutant is next(each for each in MUTANTS if each.pattern == mutant.pattern)
-    return pytest.mark.thorough if is_first else pytest.mark.conformance
+FIRST_BY_PATTERN = {mutant.pattern: mutant for mutant in reversed(MUTANTS)}
 
 
-@pytest.mark.parametrize("mutant", [pytest.param(each, marks=_marks(each)) for each in MUTANTS], ids=str)
+@pytest.mark.rows(ci={"mutant": FIRST_BY_PATTERN.values()})
+@pytest.mark.thorough
+@pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_mutant_fails_its_check(mutant, simulate):
     with installed(mutant):
         run = simulate(mutant.text, overrides=list(mutant.overrides))

@@ -10,7 +10,7 @@ import pytest
 
 from chaosctl.search.schedules import FaultDurations, PlacedFault
 from chaosctl.search.seed_job import SeedJob, plan_of
-from tests.conftest import every_third, text_of
+from tests.conftest import text_of
 from tests.mutants.single_faults import (
     MATRIX_PAGE,
     NO_FAULT,
@@ -74,7 +74,8 @@ def test_delayed_messages_arrive_before_the_run_ends(experiment):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("row", every_third(ROWS), ids=lambda row: row.bug)
+@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.bug)
 def test_listed_fault_fails_the_listed_checks(row):
     outcome = run_with_fault(row.experiment, parse_fault(row.fault), bugs_by_name()[row.bug])
 

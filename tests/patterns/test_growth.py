@@ -28,10 +28,6 @@ MAX_GROWTH = 18
 MIN_CALLS = 10_000
 """Rarer functions can grow by chance, or from zero: an index of the run is built only if a request was refused."""
 
-ALWAYS_TESTED = ("outbox",)
-"""It also covers the database, and the checks and metrics of transfers."""
-CASES = [pytest.param(name, marks=() if name in ALWAYS_TESTED else pytest.mark.conformance) for name in PATTERNS]
-
 
 def calls_by_function(simulate, pattern: str, seconds: int) -> Counter[object]:
     with cProfile.Profile(subcalls=False) as profile:
@@ -43,7 +39,7 @@ def calls_by_function(simulate, pattern: str, seconds: int) -> Counter[object]:
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("pattern", CASES)
+@pytest.mark.parametrize("pattern", PATTERNS)
 def test_no_function_is_called_quadratically_often(pattern, simulate):
     short = calls_by_function(simulate, pattern, 1)
     long = calls_by_function(simulate, pattern, TIMES_AS_LONG)
@@ -84,7 +80,7 @@ def steps_by_line_of_analysis(simulate, pattern: str, seconds: int) -> Counter[t
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("pattern", CASES)
+@pytest.mark.parametrize("pattern", PATTERNS)
 def test_analysis_does_not_compare_each_operation_with_each_fault(pattern, simulate):
     """An hour has 360,000 operations and may have thousands of faults. Pairs of faults stay below MIN_CALLS here."""
     short = steps_by_line_of_analysis(simulate, pattern, 4)

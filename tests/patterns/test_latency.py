@@ -60,7 +60,7 @@ def assert_latencies(run, hand_count: dict[str, set[int]]) -> None:
 
 
 # The defaults are meant for links of 1 ms. Twice as much is the least that suits these links.
-@pytest.mark.ci_rows(5)
+@pytest.mark.rows(ci=5)
 @pytest.mark.parametrize("factor", [pytest.param(2, marks=pytest.mark.thorough), 10], ids=["short", "long"])
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate):

@@ -28,8 +28,6 @@ ONLY_THE_PROCESSOR_LIMITS = {
 }
 """By workload: the overrides that keep locks, money, stock and workers from being the bottleneck."""
 
-CASES = [pytest.param(name, marks=() if name == "raft" else pytest.mark.conformance) for name in PATTERNS]
-
 
 def capacity_of(simulate, pattern: str, overrides: list[str]) -> float:
     """Return the rate at which the busiest node is fully busy. Heartbeats cost the same at each rate."""
@@ -45,7 +43,7 @@ def capacity_of(simulate, pattern: str, overrides: list[str]) -> float:
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("pattern", CASES)
+@pytest.mark.parametrize("pattern", PATTERNS)
 def test_a_pattern_recovers_from_twice_its_capacity(simulate, pattern):
     overrides = ONLY_THE_PROCESSOR_LIMITS.get(load_pattern(pattern).workloads[0], [])
     half = round(capacity_of(simulate, pattern, overrides) / 2)

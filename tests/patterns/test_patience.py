@@ -48,7 +48,7 @@ def test_raft_sends_a_waiting_read_to_the_next_leader_but_no_write(simulate):
     assert (run.outcomes("read")[0], run.outcomes("write")[0]) == ("ok", "info")
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("node", ["n1", "n2"], ids=["coordinator", "participant"])
 @pytest.mark.parametrize("pattern", ["two-phase-commit", "tcc", "saga", "transactional-message", "outbox"])

@@ -28,7 +28,6 @@ from chaosctl.reports.wording.formatting import span_text
 from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
-from tests.conftest import IS_FULL
 from tests.patterns.expectations import EXPECTATIONS
 from tests.play.engines import card_of, go_to, simulating, try_remedy, wait_for_verdict
 from tests.play.hints import HINTS
@@ -63,10 +62,9 @@ def random_command(chance, engine):
     )
 
 
-@pytest.mark.ci_rows(2)
+@pytest.mark.rows(ci={"seed": [0], "pattern": list(PATTERNS)[:2]})
 @pytest.mark.thorough
-@pytest.mark.scaled
-@pytest.mark.parametrize("seed", range(10 if IS_FULL else 1))
+@pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(pattern, seed):
     chance = random.Random(f"{pattern} {seed}")

@@ -36,7 +36,7 @@ def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():
             )
 
 
-@pytest.mark.ci_rows(3)
+@pytest.mark.rows(ci=3)
 @pytest.mark.thorough
 @pytest.mark.parametrize("start_ms", [2000, 4337])
 @pytest.mark.parametrize("pattern", HINTS)
@@ -110,7 +110,7 @@ def test_the_card_of_paxos_names_the_first_ballot_even_if_its_proposer_never_lea
         assert [line.text for line in card_of(engine).lines] == ["One value is chosen: 1 in ballot 1.n1."]
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", HINTS)
 def test_a_player_who_leaves_the_hint_gets_no_advice_about_keys(pattern):

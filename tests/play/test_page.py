@@ -177,7 +177,7 @@ def test_a_click_on_a_message_shows_its_content_and_can_drop_it(browser):
     assert {row.node for row in recording.events if row.event == "promised"} == {"n1", "n2", "n3"} - {receiver}
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", HINTS)
 def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser):

@@ -113,7 +113,7 @@ def test_message_table_serves_while_its_broker_is_down():
 
 
 @pytest.mark.thorough
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("pattern", "nodes", "fault", "reason"),
     [

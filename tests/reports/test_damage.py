@@ -42,13 +42,15 @@ def expected_failures():
         if 'verdict = "fail"' in text:
             system = tomllib.loads(text)["system"]
             if "pattern" in system and system.get("options", {}).keys().isdisjoint({"backend", "broker"}):
-                yield pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
+                yield name
 
 
 def stored(run):
     return StoredRun(Path(), {}, run.finished.recording, run.finished.verdict, run.finished.metrics)
 
 
+@pytest.mark.rows(ci={"experiment": IN_CI})
+@pytest.mark.thorough
 @pytest.mark.parametrize("experiment", list(expected_failures()))
 def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
     run = stored(simulate(experiment))

@@ -93,9 +93,8 @@ def simulate_into(folder, experiment, overrides=()):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[] if name in SAMPLE else [pytest.mark.conformance]) for name in BUILT_IN]
-)
+@pytest.mark.rows(ci={"name": SAMPLE})
+@pytest.mark.parametrize("name", BUILT_IN)
 def test_every_line_follows_from_the_files(name, tmp_path):
     check_every_line(simulate_into(tmp_path, name))
 

@@ -256,7 +256,7 @@ def test_the_first_screen_names_the_blamed_one_of_many_steps(judged):
     assert "pause-20" not in output.getvalue()
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("is_slow", "sentence"),

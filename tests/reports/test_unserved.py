@@ -70,7 +70,7 @@ def printed(render, run) -> str:
     return output.getvalue()
 
 
-@pytest.mark.ci_rows(2)
+@pytest.mark.rows(ci=2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", [name for name in PATTERNS if name != "failure-detector"])  # It has no clients.
 def test_every_error_of_a_pattern_names_its_timer_or_a_state(simulate, pattern):

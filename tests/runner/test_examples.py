@@ -1,7 +1,4 @@
-"""The example nodes, correct and broken, get the verdicts that their experiment files expect.
-
-CI runs every fifth file, and `make conformance` all.
-"""
+"""The example nodes, correct and broken, get the verdicts that their experiment files expect."""
 
 import re
 import shutil
@@ -10,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import IS_FULL, ends_as, is_as_expected
+from tests.conftest import ends_as, is_as_expected
 from tests.runner.whole_program import Program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -30,13 +27,11 @@ PROGRAMS = [
 ]
 
 
-@pytest.mark.scaled
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_every_example_ends_as_its_file_expects(tmp_path):
     assert len(EXPERIMENT_FILES) == 20
-    files = EXPERIMENT_FILES if IS_FULL else EXPERIMENT_FILES[::5]
-    files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
+    files = [path for path in EXPERIMENT_FILES if shutil.which("node") or not path.stem.endswith("-js")]
     verdicts = Program(tmp_path).run_all(files)
 
     unexpected = {}

@@ -38,7 +38,7 @@ def wait_for_fault(program):
     return log.parent
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
 def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     file = program.write(ENDLESS_EXPERIMENT)

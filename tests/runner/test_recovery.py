@@ -29,10 +29,6 @@ expect = {{ checks = ["linearizable"] }}
 """
 
 
-def conformance_only(*values):
-    return pytest.param(*values, marks=pytest.mark.conformance)
-
-
 @pytest.fixture
 def run_with(on_processes, tmp_path):
     """Return a function that crashes n1 once, after which it has the given behaviour."""
@@ -46,7 +42,8 @@ def run_with(on_processes, tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("behaviour", ["leader-serves", conformance_only("leader-writes"), conformance_only("slow")])
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize("behaviour", ["leader-serves", "leader-writes", "slow"])
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     run = run_with(behaviour)
     assert run.as_expected, run.why
@@ -54,14 +51,15 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("behaviour", "nodes", "unserved"),
     [
         ("read-only", 3, {"write", "cas"}),
-        conformance_only("wedged", 3, {"read"}),
-        conformance_only("one-key", 3, {"read"}),
-        conformance_only("lucky", 1, {"write"}),
-        conformance_only("conflicts", 1, {"cas"}),
+        ("wedged", 3, {"read"}),
+        ("one-key", 3, {"read"}),
+        ("lucky", 1, {"write"}),
+        ("conflicts", 1, {"cas"}),
     ],
 )
 def test_a_partial_recovery_does_not_pass(run_with, behaviour, nodes, unserved):
@@ -96,13 +94,14 @@ class Mine(System):
 """
 
 
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("method", "message"),
     [
         ("write(self, client, key, value): valeus", "write raised NameError"),
-        conformance_only("read(self, key): pass", "read raised TypeError"),
-        conformance_only("start(self): self.nod", "start raised AttributeError"),
-        conformance_only("term_led(self, client): {}['term']", "term_led raised KeyError"),
+        ("read(self, key): pass", "read raised TypeError"),
+        ("start(self): self.nod", "start raised AttributeError"),
+        ("term_led(self, client): {}['term']", "term_led raised KeyError"),
     ],
 )
 def test_a_programming_error_in_a_system_file_ends_the_run_with_its_line(on_processes, tmp_path, method, message):

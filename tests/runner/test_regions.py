@@ -210,17 +210,11 @@ eu = { asia = "160ms", brazil = "200ms" }
 asia = { brazil = "300ms" }
 """
 
-IN_CI = ("multi-paxos", "saga")
-
 
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     "pattern",
-    [
-        pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
-        for name in catalogue().patterns
-        if name not in ("two-phase-commit", "eventual")
-    ],
+    [name for name in catalogue().patterns if name not in ("two-phase-commit", "eventual")],
 )
 def test_every_pattern_passes_on_five_regions_with_its_defaults(simulate, pattern):
     run = simulate(FIVE_REGIONS, overrides=[f'system.pattern="{pattern}"'])

@@ -21,7 +21,7 @@ SAMPLED_EXPERIMENTS = sorted(EXPERIMENTS)[::3]
 pytestmark = pytest.mark.thorough  # Each starts a process.
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("leak", "words"),
     [

@@ -167,11 +167,7 @@ def test_all_single_faults_take_effect_and_pass():
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     "name",
-    [
-        pytest.param(name, marks=[] if name in ("quorum-register/explore", "tcc/explore") else pytest.mark.conformance)
-        for name in sorted(EXPERIMENTS)
-        if "/explore" in name
-    ],
+    [name for name in sorted(EXPERIMENTS) if "/explore" in name],
 )
 def test_correct_patterns_survive_single_faults(name):
     assert explore(f"{shlex.quote(str(EXPERIMENTS[name]))} --seeds 60")["exit_code"] == 0
@@ -222,7 +218,7 @@ def test_a_pass_says_that_no_manual_failover_was_tried(workers):
     assert 'Not tried: a manual failover, because no run sent "promote".' in explore("pair.toml --seeds 1")["notes"]
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("broken", list(TWO_PHASE_COMMIT.broken))
 def test_it_goes_on_until_it_finds_the_expected_failure(broken):

@@ -1,9 +1,11 @@
 """Correct patterns survive random combinations of faults, and broken variants do not.
 
-CI runs 2 seeds per pattern: none may fail. Under `make conformance`, 70 % must pass, and every rare event must occur.
-It runs 100 seeds if it is the pattern's turn, or if 30 do not show that. `make soak` runs more. The other seeds are
+CI runs 2 seeds of a few patterns: none may fail. Nightly, 70 % must pass, and every rare event must occur. The row
+"long" runs 100 seeds only if 30 do not show that, and "longest" always. `make soak` runs more. The other seeds are
 unknown: a storm with few writes may let none of them succeed.
 """
+
+from itertools import product
 
 import pytest
 
@@ -14,41 +16,45 @@ from chaosctl.search.sweep import SweepOptions
 from chaosctl.search.sweep.document import as_document
 from chaosctl.search.sweep.runner import sweep
 from chaosctl.support.errors import ExitCode
-from tests.conftest import IS_FULL, SHIPPED_PATTERNS, every_third, has_turn
+from tests.conftest import SHIPPED_PATTERNS
 from tests.mutants.hunt import soak_of
 from tests.patterns.expectations import AUTOMATIC_FAILOVER, EXPECTATIONS
 
-SEED_COUNTS = (30, 100) if IS_FULL else (2,)
+SEED_COUNTS = {"short": (2,), "long": (30, 100), "longest": (100,)}
 
 SEEDS_FOR_RARE_BUGS = {"vote-counter": 100}
 """It needs a duplicated vote within a minority, which one storm in 20 has. So 20 seeds miss it in one of three draws,
 and 100 seeds in one of 170."""
 
 
-@pytest.mark.ci_rows(2)
-@pytest.mark.scaled
+@pytest.mark.rows(ci={"size": ["short"]}, rotating={"size": ["longest"]})
 @pytest.mark.thorough
-@pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
-def test_correct_pattern_survives_a_swarm(pattern, tmp_path):
-    assert_survives_a_swarm(pattern, [], EXPECTATIONS[pattern], tmp_path)
+@pytest.mark.parametrize(
+    ("pattern", "size"), [*product(SHIPPED_PATTERNS[:2], ["short"]), *product(SHIPPED_PATTERNS, ["long", "longest"])]
+)
+def test_correct_pattern_survives_a_swarm(pattern, size, tmp_path):
+    assert_survives_a_swarm(pattern, [], EXPECTATIONS[pattern], size, tmp_path)
 
 
-@pytest.mark.scaled
+@pytest.mark.rows(ci={"size": ["short"]}, rotating={"size": ["longest"]})
 @pytest.mark.thorough
-def test_automatic_failover_survives_a_swarm(tmp_path):
+@pytest.mark.parametrize("size", SEED_COUNTS)
+def test_automatic_failover_survives_a_swarm(size, tmp_path):
     without_operator = ["system.options.failover=automatic", "faults=[]"]
-    assert_survives_a_swarm("primary-backup", without_operator, AUTOMATIC_FAILOVER, tmp_path)
+    assert_survives_a_swarm("primary-backup", without_operator, AUTOMATIC_FAILOVER, size, tmp_path)
 
 
+@pytest.mark.rows(rotating={"size": ["longest"]})
 @pytest.mark.conformance
-def test_values_that_merge_lose_no_write_in_a_swarm(tmp_path):
+@pytest.mark.parametrize("size", ["long", "longest"])
+def test_values_that_merge_lose_no_write_in_a_swarm(size, tmp_path):
     overrides = ["system.options.conflict=siblings", "expect.thresholds=[]"]
-    assert_survives_a_swarm("eventual", overrides, EXPECTATIONS["eventual"], tmp_path)
+    assert_survives_a_swarm("eventual", overrides, EXPECTATIONS["eventual"], size, tmp_path)
 
 
-def assert_survives_a_swarm(pattern, overrides, expected, tmp_path):
-    experiment = soak_of(pattern, overrides if IS_FULL else [*overrides, "workload.rate=10"])
-    for count in SEED_COUNTS[-1:] if has_turn(pattern) else SEED_COUNTS:  # The second sweep resumes the first.
+def assert_survives_a_swarm(pattern, overrides, expected, size, tmp_path):
+    experiment = soak_of(pattern, overrides if size != "short" else [*overrides, "workload.rate=10"])
+    for count in SEED_COUNTS[size]:  # The second sweep resumes the first.
         workers = Pool(run_seed, workers=1)
         state = sweep(
             experiment, SweepOptions(count=count, is_exploration=True), workers, tmp_path, lambda _state: None
@@ -59,7 +65,7 @@ def assert_survives_a_swarm(pattern, overrides, expected, tmp_path):
             break
 
     problems = {key: document[key] for key in ("groups", "unknown_reasons", "died", "errors")}
-    if IS_FULL:
+    if size != "short":
         assert state.exit_code is ExitCode.PASSED, problems
         assert not missing_events
     assert not any(problems[key] for key in ("groups", "died", "errors")), problems
@@ -68,21 +74,20 @@ def assert_survives_a_swarm(pattern, overrides, expected, tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("pattern", "broken"),
-    every_third(
-        [
-            ("paxos", "own-value"),
-            ("paxos", "accept-any"),
-            ("paxos", "learner-any"),
-            ("raft-election", "vote-unsynced"),
-            ("raft-election", "votes-again"),
-            ("raft-election", "vote-counter"),
-            ("two-phase-commit", "presume-commit"),
-            ("two-phase-commit", "heuristic-commit"),
-            ("two-phase-commit", "no-retry"),
-        ]
-    ),
+    [
+        ("paxos", "own-value"),
+        ("paxos", "accept-any"),
+        ("paxos", "learner-any"),
+        ("raft-election", "vote-unsynced"),
+        ("raft-election", "votes-again"),
+        ("raft-election", "vote-counter"),
+        ("two-phase-commit", "presume-commit"),
+        ("two-phase-commit", "heuristic-commit"),
+        ("two-phase-commit", "no-retry"),
+    ],
 )
 def test_swarm_finds_a_broken_variant_within_a_few_seeds(pattern, broken):
     experiment = soak_of(pattern, [f'system.broken="{broken}"'])

@@ -18,7 +18,7 @@ from chaosctl.search.swarm import draw_experiment, offers_of
 from chaosctl.search.swarm.given_faults import vary_faults
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
-from tests.conftest import EXPERIMENTS, IS_FULL
+from tests.conftest import EXPERIMENTS
 
 NO_FAULTS = """
 name = "idle"
@@ -79,12 +79,8 @@ def draw_faults(kind):
 
 
 @pytest.mark.conformance
-@pytest.mark.scaled
 def test_drawn_experiment_round_trips():
-    shipped = list(EXPERIMENTS.values())
-    if not IS_FULL:
-        shipped = shipped[::10]
-    for seed, path in enumerate(shipped):
+    for seed, path in enumerate(EXPERIMENTS.values()):
         drawn = draw_experiment(load_file(path, catalogue()), seed)
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
 

@@ -194,7 +194,7 @@ def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for
     assert sum(each.generated.time_limit + 10 for each in drawn) == pytest.approx(295, abs=15)
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize("passes_before", [0, 1])

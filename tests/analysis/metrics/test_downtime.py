@@ -14,7 +14,6 @@ from chaosctl.analysis.verdict.thresholds import judge_thresholds
 from chaosctl.experiment.model import Threshold
 from tests.analysis.metrics.known_outages import Fault, Request, record
 from tests.analysis.metrics.run_builder import MS, RunBuilder
-from tests.conftest import quick_first
 
 
 def close_to(seconds):
@@ -73,10 +72,8 @@ def planted(name):
     return f'duration = "3s"\ngrace = "500ms"\nsystem = {{ {system} }}\nfaults = [{{ at = "1300ms", {fault} }}]'
 
 
-@pytest.mark.ci_rows(2)
-@pytest.mark.parametrize(
-    ("name", "rate", "timeout"), quick_first(5, [(name, *clients) for name in PLANTED for clients in CLIENTS])
-)
+@pytest.mark.rows(ci=2)
+@pytest.mark.parametrize(("name", "rate", "timeout"), [(name, *clients) for name in PLANTED for clients in CLIENTS])
 def test_every_client_measures_the_planted_outage(simulate, name, rate, timeout):
     run = simulate(planted(name), 1, [f"workload.rate={rate}", f"workload.timeout={timeout}"])
     true_s = PLANTED[name][-1]

@@ -49,7 +49,7 @@ def test_times_that_start_at_the_repair_are_exact(simulate):
 SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("metric", "system", "fault"),

@@ -136,7 +136,7 @@ def run_after_advice(simulate, experiment, *overrides):
     return run
 
 
-@pytest.mark.ci_rows(2)
+@pytest.mark.rows(ci=2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", PROVOCATIONS)
 def test_following_advice_gives_a_result(simulate, name):
@@ -147,7 +147,7 @@ def test_following_advice_gives_a_result(simulate, name):
 LOST_CONFIRMATION = {"kind": "loss", "at": "601ms", "match": {"message": "delivered"}, "duration": "400ms"}
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "obstacle",

@@ -237,7 +237,7 @@ STORES = [
 
 
 @pytest.mark.thorough
-@pytest.mark.ci_rows(6)
+@pytest.mark.rows(ci=6)
 @pytest.mark.parametrize(("system", "workload"), STORES)
 def test_no_run_passes_with_a_lost_write(system, workload):
     when = 'at = "750ms", duration = "600ms"'

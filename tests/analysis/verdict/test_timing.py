@@ -42,11 +42,6 @@ def late_fault_experiment(pattern, kind):
     """
 
 
-def ci_sample(names, *in_ci):
-    """Return `names` as parameters. Those that are not `in_ci` run only under `make conformance`."""
-    return [pytest.param(name, marks=[] if name in in_ci else [pytest.mark.conformance]) for name in names]
-
-
 def simulate_text(text, *overrides):
     """Simulate an experiment, and return its plan, recording and verdict."""
     plan = plan_of(text, overrides=list(overrides))
@@ -84,7 +79,8 @@ def failed_checks(verdict):
 # A planted bug is found, whatever the timing.
 
 
-@pytest.mark.parametrize("name", ci_sample(BROKEN_EXPERIMENTS, "paxos/own-value", "two-phase-commit/presume-commit"))
+@pytest.mark.rows(ci={"name": ["paxos/own-value", "two-phase-commit/presume-commit"]})
+@pytest.mark.parametrize("name", BROKEN_EXPERIMENTS)
 def test_timing_never_turns_a_failure_into_a_pass(name):
     """Other timeouts would give another history, so this judges the same one under other conditions."""
     plan, recording, verdict = simulate_text(text_of(name))
@@ -102,7 +98,8 @@ def test_timing_never_turns_a_failure_into_a_pass(name):
                 assert checks[check].is_suspected
 
 
-@pytest.mark.parametrize("name", ci_sample(BROKEN_EXPERIMENTS, "two-phase-commit/presume-commit"))
+@pytest.mark.rows(ci={"name": ["two-phase-commit/presume-commit"]})
+@pytest.mark.parametrize("name", BROKEN_EXPERIMENTS)
 def test_a_search_finds_or_suspects_the_bug_without_a_grace_period(name):
     # A job takes TOML and no overrides, so the experiment's own grace period is replaced in the text.
     text = 'grace = "0s"\n' + re.sub(r"(?m)^grace = .*", "", text_of(name))
@@ -117,7 +114,8 @@ def test_a_search_finds_or_suspects_the_bug_without_a_grace_period(name):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "two-phase-commit", "bully"))
+@pytest.mark.rows(ci={"pattern": ["two-phase-commit", "bully"]})
+@pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_a_correct_pattern_never_fails_for_lack_of_time(pattern):
     text = 'grace = "0s"\nsettle = "0s"' + late_fault_experiment(pattern, "crash")
 
@@ -127,7 +125,8 @@ def test_a_correct_pattern_never_fails_for_lack_of_time(pattern):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "raft-election"))
+@pytest.mark.rows(ci={"pattern": ["raft-election"]})
+@pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(pattern):
     text = late_fault_experiment(pattern, "crash")
     options = plan_of(text).subject.pattern.options
@@ -142,7 +141,8 @@ def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(p
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("pattern", ci_sample(SHIPPED_PATTERNS, "raft-election"))
+@pytest.mark.rows(ci={"pattern": ["raft-election"]})
+@pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
     """A fault pauses n1 until the end. The recording then blames the pause on the machine instead."""
     duration_ms = 2500

@@ -40,7 +40,7 @@ when = { from = "db", to = "api", message = "answer to COMMIT (WRITES)", with_id
 """
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("bug", "profiles", "writes", "verdict"),

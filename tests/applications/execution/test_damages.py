@@ -22,12 +22,11 @@ from chaosctl.services.servers.system import load_system
 from tests.applications.execution import shop_of_all_types as shop
 from tests.applications.execution.damages import Keys, Tables
 from tests.applications.execution.runs import require
-from tests.conftest import IS_FULL
 from tests.services.requests.experiments import with_program
 
-pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.scaled, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.timeout(900)]
 
-SAMPLE_SIZE = 350 if IS_FULL else 25
+SAMPLE_SIZE = 350
 """Per store. Some change nothing, and do not count. After a change to the rules, try all with 1200."""
 CONTROL_EVERY = 20
 
@@ -92,7 +91,7 @@ def try_damages(kind, tunnel, wait, endings):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("kind", ["postgresql", "redis", pytest.param("mariadb", marks=pytest.mark.conformance)])
+@pytest.mark.parametrize("kind", ["postgresql", "redis", "mariadb"])
 def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kind, monkeypatch):
     require(kind)
     endings, run = defaultdict(list), LateWork.run
@@ -110,5 +109,5 @@ def test_each_damage_is_a_failure_or_a_question_or_a_listed_cell_that_varies(kin
     shares = (f"{len(each)} {name} ({len(each) / total:.1%})" for name, each in sorted(endings.items()))
     print(f"{kind}: {total} damages: {', '.join(shares)}", *sorted(endings.get("silent", [])), sep="\n")
     assert len(endings["silent"]) == 0
-    assert total >= (200 if IS_FULL else 12)
+    assert total >= 200
     assert result.verdict == "pass", result

@@ -163,7 +163,7 @@ def counted(cluster, disk, *, repeats=False):
     return [(name, cluster.instances[int(disk.folder.joinpath(*run.path).name)]) for run in runs for name in run.trials]
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(("workers", "limit"), [(1, None), (2, None), (4, None), (3, 12)])
 def test_a_search_ends_and_counts_each_trial_once(workers, limit):

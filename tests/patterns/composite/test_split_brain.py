@@ -25,7 +25,7 @@ from chaosctl.patterns.composite.split_brain import (
     PendingReply,
     SplitBrainOptions,
 )
-from tests.conftest import every_third, text_of
+from tests.conftest import text_of
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import with_faults
 
@@ -37,7 +37,7 @@ NODES = ["n1", "n2", "n3", "n4", "n5"]
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("case", every_third(CASES))
+@pytest.mark.parametrize("case", CASES)
 def test_majority_rule_prevents_double_spending(case, simulate):
     both_serve = simulate(f"split-brain/{case}-both-serve", seed=2)
     assert both_serve.violated >= {"durability", "no-double-spend"}

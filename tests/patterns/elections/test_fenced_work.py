@@ -12,7 +12,6 @@ from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.patterns.elections.bully import BULLY, BullyOptions
 from chaosctl.patterns.elections.fencing import Executor, Resource, Work, WorkOk, Write, Written
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
-from tests.conftest import every_third
 from tests.patterns.fake_calls import FakeCalls
 
 pytestmark = pytest.mark.thorough
@@ -98,7 +97,8 @@ def test_resource_can_be_placed_apart():
 # Whole runs.
 
 
-@pytest.mark.parametrize("pattern", every_third(ELECTIONS))
+@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.parametrize("pattern", ELECTIONS)
 def test_isolated_leader_does_no_damage(pattern, simulate):
     run = simulate("elections/cut-from-members", seed=2, overrides=[f"system.pattern='{pattern}'"])
     assert run.verdict == "pass"

@@ -5,8 +5,6 @@ The options n, r and w are the number of replicas of a key, and how many must an
 
 import pytest
 
-from tests.conftest import quick_first
-
 
 @pytest.mark.thorough
 def test_eventual_store_is_available_but_stale(simulate):
@@ -68,16 +66,14 @@ def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
         assert len(nodes) == 2
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("experiment", "roles"),
-    quick_first(
-        1,
-        [
-            ("raft/crash", 'voter = ["n1", "n2", "n3"]'),
-            ("raft/crash", 'voter = ["n1", "n2", "n3"], store = ["n4", "n5"]'),
-            ("multi-paxos/crash", 'acceptor = ["n1", "n2", "n3"], proposer = ["n1", "n2"], store = ["n3", "n4", "n5"]'),
-        ],
-    ),
+    [
+        ("raft/crash", 'voter = ["n1", "n2", "n3"]'),
+        ("raft/crash", 'voter = ["n1", "n2", "n3"], store = ["n4", "n5"]'),
+        ("multi-paxos/crash", 'acceptor = ["n1", "n2", "n3"], proposer = ["n1", "n2"], store = ["n3", "n4", "n5"]'),
+    ],
 )
 def test_store_on_a_node_that_does_not_vote_serves_too(experiment, roles, simulate):
     faults = 'faults=[{ kind = "crash", target = "n2", at = "1s", restart_after = "300ms" }]'

@@ -2,8 +2,6 @@
 
 import pytest
 
-from tests.conftest import every_third
-
 pytestmark = pytest.mark.thorough
 
 CRASH_BEFORE_DECISION = 'faults[0].when.point="n1/transaction-manager.decision:pre"'
@@ -16,31 +14,29 @@ def abort_rates_by_cause(run, phase="all"):
     return {row.type: row.value for row in rows if row.value}
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("experiment", "cause", "overrides"),
-    every_third(
-        [
-            ("two-phase-commit/order", "business-refusal", []),
-            ("tcc/order", "business-refusal", []),
-            ("saga/refusals", "business-refusal", []),
-            ("outbox/refusals", "business-refusal", []),
-            ("transactional-message/no-fault", "business-refusal", ["system.options.balance=5"]),
-            ("two-phase-commit/lock-wait", "lock-timeout", []),
-            ("two-phase-commit/late-votes", "participant-timeout", ["system.options.lock_timeout='500ms'"]),
-            ("tcc/late-try", "participant-timeout", []),
-            ("saga/late-steps", "participant-timeout", []),
-            ("transactional-message/broker-crash", "broker-unavailable", []),
-            ("transactional-message/undone-crash", "check-back", []),
-            ("two-phase-commit/before-decision", "coordinator-recovery", []),
-            ("tcc/undecided-crash", "coordinator-recovery", []),
-            (
-                "two-phase-commit/operator-commit",
-                "heuristic-decision",
-                [CRASH_BEFORE_DECISION, "faults[1].command='abort'", "faults[1].target='all'"],
-            ),
-        ]
-    ),
+    [
+        ("two-phase-commit/order", "business-refusal", []),
+        ("tcc/order", "business-refusal", []),
+        ("saga/refusals", "business-refusal", []),
+        ("outbox/refusals", "business-refusal", []),
+        ("transactional-message/no-fault", "business-refusal", ["system.options.balance=5"]),
+        ("two-phase-commit/lock-wait", "lock-timeout", []),
+        ("two-phase-commit/late-votes", "participant-timeout", ["system.options.lock_timeout='500ms'"]),
+        ("tcc/late-try", "participant-timeout", []),
+        ("saga/late-steps", "participant-timeout", []),
+        ("transactional-message/broker-crash", "broker-unavailable", []),
+        ("transactional-message/undone-crash", "check-back", []),
+        ("two-phase-commit/before-decision", "coordinator-recovery", []),
+        ("tcc/undecided-crash", "coordinator-recovery", []),
+        (
+            "two-phase-commit/operator-commit",
+            "heuristic-decision",
+            [CRASH_BEFORE_DECISION, "faults[1].command='abort'", "faults[1].target='all'"],
+        ),
+    ],
 )
 def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate):
     run = simulate(experiment, overrides=overrides)
@@ -53,9 +49,10 @@ def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate
         assert client_errors <= {"temporarily-unavailable", "connection-refused"}  # The latter is a crash.
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     "experiment",
-    every_third(["two-phase-commit/order-crash", "two-phase-commit/read-only", "tcc/order-crash", "saga/order-crash"]),
+    ["two-phase-commit/order-crash", "two-phase-commit/read-only", "tcc/order-crash", "saga/order-crash"],
 )
 def test_causes_add_up_to_the_abort_rate(experiment, simulate):
     run = simulate(experiment)

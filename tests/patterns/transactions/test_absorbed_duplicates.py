@@ -5,7 +5,6 @@ A participant *absorbs* a request that it has already carried out: it answers ag
 
 import pytest
 
-from tests.conftest import every_third
 from tests.patterns.runs import with_faults
 
 pytestmark = pytest.mark.thorough
@@ -38,17 +37,16 @@ def test_each_participant_absorbs_a_duplicate_once(experiment, message, particip
     assert len({event["node"] for event in run.events("absorbed")}) == participants
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     "experiment",
-    every_third(
-        [
-            "two-phase-commit/no-fault",
-            "tcc/no-fault",
-            "saga/refusals",
-            "outbox/refusals",
-            "transactional-message/no-fault",
-        ]
-    ),
+    [
+        "two-phase-commit/no-fault",
+        "tcc/no-fault",
+        "saga/refusals",
+        "outbox/refusals",
+        "transactional-message/no-fault",
+    ],
 )
 def test_nothing_is_absorbed_without_duplicates(experiment, simulate):
     run = simulate(experiment)

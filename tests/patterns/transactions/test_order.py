@@ -7,7 +7,6 @@ transaction, and `GID/back` its compensation.
 
 import pytest
 
-from tests.conftest import every_third
 from tests.mutants.mutant import failure_names
 from tests.patterns.runs import with_faults, with_script
 
@@ -31,7 +30,7 @@ def audited_balances(run):
     return {account: balance for audit in audits for account, balance in audit.value.items()}
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_goods_and_money_are_conserved(pattern, simulate):
     run = simulate(f"{pattern}/order")
@@ -49,8 +48,8 @@ def test_goods_and_money_are_conserved(pattern, simulate):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("pattern", every_third(PATTERNS))
-@pytest.mark.parametrize("seed", every_third(range(1, 4)))
+@pytest.mark.parametrize("pattern", PATTERNS)
+@pytest.mark.parametrize("seed", range(1, 4))
 def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
     run = simulate(f"{pattern}/order-crash", seed=seed, overrides=LOSSY_NETWORK)
     assert run.verdict == "pass", run.why
@@ -91,7 +90,8 @@ def test_sending_before_the_commit_fails_with_orders_if_a_crash_comes_between(si
     assert "eventual-atomicity" in failure_names(run.finished.verdict)
 
 
-@pytest.mark.parametrize("seed", every_third([1, 2, 3]))
+@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.parametrize("seed", [1, 2, 3])
 def test_outbox_refusal_compensates_all_earlier_steps(seed, simulate):
     run = simulate("outbox/order-undone", seed=seed, overrides=LOSSY_NETWORK)
     assert run.verdict == "pass", run.why

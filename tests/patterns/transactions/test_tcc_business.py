@@ -5,8 +5,6 @@ That business, in tcc_deductions.py, takes the money at Try instead of reserving
 
 import pytest
 
-from tests.conftest import every_third
-
 pytestmark = pytest.mark.thorough
 
 
@@ -15,7 +13,8 @@ def _install_deducting_pattern(install):
     install("deducting", "tests.patterns.transactions.tcc_deductions:DEDUCTING")
 
 
-@pytest.mark.parametrize("name", every_third(["no-fault", "lossy", "manager-crash", "resource-crash", "order-crash"]))
+@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.parametrize("name", ["no-fault", "lossy", "manager-crash", "resource-crash", "order-crash"])
 def test_second_business_passes_what_the_first_does(name, simulate):
     run = simulate(f"tcc/{name}", overrides=['system.pattern="deducting"'])
     assert run.verdict == "pass", run.why

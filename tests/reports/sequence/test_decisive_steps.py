@@ -33,7 +33,7 @@ BUGS = {
 """The rows that follow from the source of each broken variant, in this order."""
 
 
-@pytest.mark.ci_rows(5)
+@pytest.mark.rows(ci=5)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", BUGS)
 def test_a_diagram_of_any_length_shows_the_planted_bug(simulated, name):

@@ -14,7 +14,6 @@ from chaosctl.reports.sequence.steps import Arrow, StepRank
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.sequence.words import words_for
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
-from tests.conftest import quick_first
 from tests.patterns.expectations import CAUSES
 from tests.reports.run_files import BUILT_IN, Files
 from tests.reports.sequence.rows import assert_has_rows, rows_as_text
@@ -166,7 +165,7 @@ FIGURES = {
 """The rows that each diagram must have, in this order. They follow from the protocol and the fault."""
 
 
-@pytest.mark.ci_rows(2)
+@pytest.mark.rows(ci=2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", FIGURES)
 def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
@@ -285,7 +284,8 @@ workload = {{ clients = {nodes} }}
 """
 
 
-@pytest.mark.parametrize(("nodes", "seed"), quick_first(2, [(2, 1), (3, 1), (3, 2), (5, 1)]))
+@pytest.mark.rows(quick=2)
+@pytest.mark.parametrize(("nodes", "seed"), [(2, 1), (3, 1), (3, 2), (5, 1)])
 def test_paxos_shows_a_competing_ballot_and_every_ballot_that_a_row_names(simulated, nodes, seed):
     run = simulated(PROPOSERS.format(nodes=nodes, seed=seed))
     text = " ".join(rows_as_text(run))
@@ -315,14 +315,9 @@ def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simula
     assert any(re.match(rf"n. order {order} is (filled|refused)", line) for line in after)
 
 
-CAUSAL_SAMPLE = ("paxos/duel", "ring/leader-crash", "bully/slow-leader", "raft-election/leader-in-minority")
-
-
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci={"name": ["bully/slow-leader"]})
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[] if name in CAUSAL_SAMPLE else pytest.mark.conformance) for name in BUILT_IN]
-)
+@pytest.mark.parametrize("name", BUILT_IN)
 def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(simulated, name):
     run = simulated(name)
     diagram = diagram_of(run)

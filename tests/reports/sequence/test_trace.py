@@ -51,7 +51,7 @@ def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
 
 
 @pytest.mark.thorough
-@pytest.mark.ci_rows(2)
+@pytest.mark.rows(ci=2)
 @pytest.mark.parametrize("experiment", BROKEN)
 def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(experiment):
     run = run_as_shrunk(text_of(experiment))

@@ -29,7 +29,7 @@ POINTS = {
 RUNS = {topic.term: topic.command.split()[-1] for topic in TOPICS if topic.command.startswith("run ")}
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("term", RUNS)
 def test_first_screen_has_the_steps_of_its_topic(simulated, term):

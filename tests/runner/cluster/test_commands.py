@@ -26,7 +26,7 @@ def command_fault(start, end, timeout=None):
     """
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("signal_number", [None, signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_the_end_command_runs_however_the_run_ends(program, signal_number):

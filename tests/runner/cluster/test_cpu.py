@@ -115,7 +115,7 @@ def test_a_spike_that_the_node_works_off_passes_with_the_length_of_the_overload(
     assert run.verdict == "pass"
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["failure-detector", "lease", "multi-paxos", "split-brain", "outbox"])
 def test_a_correct_pattern_that_is_overloaded_neither_passes_nor_fails_nor_gets_advice_to_wait(simulate, pattern):

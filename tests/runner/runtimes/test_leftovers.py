@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import HANG_TIMEOUT_S, every_third
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, marked_processes, wait_for_leftovers
 from tests.runner.runtimes.runner_to_kill import COMMANDS
 
@@ -58,7 +58,8 @@ def start_runner(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("signal_number", "delay_s"), every_third(signals_with_delays()))
+@pytest.mark.rows(ci=slice(0, None, 3))
+@pytest.mark.parametrize(("signal_number", "delay_s"), signals_with_delays())
 def test_a_signal_at_a_random_time_leaves_no_process(start_runner, signal_number, delay_s):
     process, mark = start_runner()
     time.sleep(delay_s)

@@ -51,7 +51,7 @@ def test_searches_may_change_the_default_rate():
     assert Reduction(experiment, lambda _: True).smallest.workload.rate == 100
 
 
-@pytest.mark.ci_rows(2)
+@pytest.mark.rows(ci=2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_every_pattern_serves_the_default_rate(simulate, pattern):
@@ -60,7 +60,7 @@ def test_every_pattern_serves_the_default_rate(simulate, pattern):
     assert sum(call.due_ns < 3e9 for call in workload_calls(run.finished.recording)) == pytest.approx(300, abs=4)
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "limit", "sign"),

@@ -27,7 +27,7 @@ CRASH = 'kind = "crash", target = "follower"'
 ONE_TIMEOUT_LOST = 1 - 1 / 3 * 1 / 4  # A third of the clients lose one second of four.
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("overrides", "expected"),
@@ -95,7 +95,7 @@ FAR_CLIENTS = [
 ]
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "fault", ['kind = "partition", shape = "one-way"', 'kind = "loss", probability = 1.0', 'kind = "delay"']

@@ -21,7 +21,6 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import Budget, ShrinkResult, save, shrink
 from chaosctl.search.shrink.real_system import CONFIRMATION_RUNS
 from chaosctl.support.errors import BadInput
-from tests.conftest import every_third
 from tests.patterns.runs import with_script
 
 PLANTED = """
@@ -113,7 +112,7 @@ def test_changes_are_listed_only_on_request(shrunk: ShrinkResult, tmp_path: Path
     assert "network.links: 1 removed" in shrink_text.render(document, show_changes=True)
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize("budget", [Budget(work=1), Budget(runs=4)], ids=["work", "runs"])
 def test_spent_budget_leaves_the_smallest_run_so_far_and_says_so(budget: Budget, tmp_path: Path) -> None:
@@ -201,15 +200,14 @@ workload = { rate = 50 }
 
 
 @pytest.mark.thorough
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("chance", "kind"),
-    every_third(
-        [
-            ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
-            ('network={ loss = "20%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
-            ('network.links=[{ from = "participant", duplicate = "30%" }]', "duplicate"),
-        ]
-    ),
+    [
+        ('faults=[{ kind = "loss", probability = "30%" }]', "loss"),
+        ('network={ loss = "20%", latency = { distribution = "exponential", mean = "2ms" } }', "loss"),
+        ('network.links=[{ from = "participant", duplicate = "30%" }]', "duplicate"),
+    ],
 )
 def test_random_faults_become_the_message_that_matters(chance: str, kind: str) -> None:
     minimal = shrink(load(NOT_IDEMPOTENT, catalogue(), overrides=[chance]), 1, Budget()).experiment

@@ -75,7 +75,7 @@ def _all_of(words):
     return [(a, b, c) for a in words.split() for b in words.split() for c in words.split()]
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("members", "value", "bounds"),

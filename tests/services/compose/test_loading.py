@@ -20,7 +20,6 @@ from chaosctl.services.compose.servers import access_to, kind_of
 from chaosctl.services.containers.container import Login
 from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
-from tests.conftest import every_third
 from tests.services.containers.conftest import SHOP, docker
 
 API = {"image": "api", "ports": ["80:8000"]}
@@ -71,20 +70,19 @@ SECRET_FILE = {"environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/word"}, "
 MYSQL_ROOT = {"MYSQL_ROOT_PASSWORD": "a$$b", "MYSQL_DATABASE": "shop"}
 
 
+@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(
     ("server", "url", "kind", "port", "login"),
-    every_third(
-        [
-            ({"image": "own"}, "postgres://me:p%40ss@db:6432/shop", "postgresql", 6432, ("me", "p@ss", "shop")),
-            ({"image": "postgis/postgis:16", **SECRET_FILE}, "", "postgresql", None, ("postgres", "x1", "postgres")),
-            ({"image": "mysql:8", "environment": MYSQL_ROOT}, "", "mariadb", None, ("root", "a$b", "shop")),
-            ({"image": "valkey/valkey", "command": "--port 7 --requirepass x2"}, "", "redis", 7, ("", "x2", "")),
-            ({"image": "own", "ports": ["5673:5672"]}, "", "rabbitmq", None, ("guest", "guest", "/")),
-            ({"image": "rabbitmq:3-management"}, "amqp://a:b@db//", "rabbitmq", None, ("a", "b", "/")),
-            ({"image": "postgres", "command": "psql -U postgres -f seed.sql"}, "", None, None, None),
-            ({"image": "postgrest/postgrest"}, "http://db:3000", None, None, None),
-        ]
-    ),
+    [
+        ({"image": "own"}, "postgres://me:p%40ss@db:6432/shop", "postgresql", 6432, ("me", "p@ss", "shop")),
+        ({"image": "postgis/postgis:16", **SECRET_FILE}, "", "postgresql", None, ("postgres", "x1", "postgres")),
+        ({"image": "mysql:8", "environment": MYSQL_ROOT}, "", "mariadb", None, ("root", "a$b", "shop")),
+        ({"image": "valkey/valkey", "command": "--port 7 --requirepass x2"}, "", "redis", 7, ("", "x2", "")),
+        ({"image": "own", "ports": ["5673:5672"]}, "", "rabbitmq", None, ("guest", "guest", "/")),
+        ({"image": "rabbitmq:3-management"}, "amqp://a:b@db//", "rabbitmq", None, ("a", "b", "/")),
+        ({"image": "postgres", "command": "psql -U postgres -f seed.sql"}, "", None, None, None),
+        ({"image": "postgrest/postgrest"}, "http://db:3000", None, None, None),
+    ],
 )
 def test_a_server_is_recognised_with_its_login(server, url, kind, port, login):
     Path("word.txt").write_text("x1\n")

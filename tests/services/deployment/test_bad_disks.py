@@ -18,10 +18,6 @@ STORE = json.dumps([sys.executable, "-S", str(Path(__file__).with_name("planted_
 needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot fail a call")
 
 
-def long(*values):
-    return pytest.param(*values, marks=pytest.mark.conformance)
-
-
 def plan(behaviour, *faults, nodes=3, keys=""):
     Path("store.toml").write_text(f"""
         duration = "1500ms"
@@ -64,14 +60,15 @@ def error(mode, duration="800ms"):
 @pytest.mark.thorough
 @pytest.mark.processes
 @needs_filter
+@pytest.mark.rows(ci=2)
 @pytest.mark.parametrize(
     ("behaviour", "expected"),
     [
         ("ignores", "fail: durability"),
         ("exits", "pass"),
-        long("exits-late", "pass"),
-        long("refuses", "pass"),
-        long("stays-down", "fail: progress: n1 could not restart"),
+        ("exits-late", "pass"),
+        ("refuses", "pass"),
+        ("stays-down", "fail: progress: n1 could not restart"),
     ],
 )
 def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
@@ -81,14 +78,15 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
 @pytest.mark.thorough
 @pytest.mark.processes
 @needs_filter
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("behaviour", "expected", "is_stepwise"),
     [
         ("retries", "fail: durability", False),
-        long("ignores", "fail: durability", False),
-        long("exits", "pass", False),
-        long("ignores", "fail: durability", True),
-        long("refuses", "pass", True),
+        ("ignores", "fail: durability", False),
+        ("exits", "pass", False),
+        ("ignores", "fail: durability", True),
+        ("refuses", "pass", True),
     ],
 )
 def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, is_stepwise):
@@ -122,18 +120,19 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
 
 @pytest.mark.conformance
 @pytest.mark.processes
+@pytest.mark.rows(ci=2)
 @pytest.mark.parametrize(
     ("how", "behaviour", "verdict", "words"),
     [
         ("flip", "ignores", "fail: durability", "n2's file log has a bit flipped at offset"),
         ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
-        long("truncate", "ignores", "fail: durability", "n2's file log is truncated to"),
-        long("remove", "ignores", "fail: durability", "n2's file log is removed"),
-        long("flip", "exits", "pass", "n2 stayed down"),
-        long("remove", "exits", "pass", "n2 stayed down"),
-        long("flip", "hangs", "pass", "n2 stayed down"),
-        long("flip", "refuses", "pass", "n2 did not serve every final read"),
-        long("flip", "spreads", "fail: progress: n1, n3 remained unavailable", ""),
+        ("truncate", "ignores", "fail: durability", "n2's file log is truncated to"),
+        ("remove", "ignores", "fail: durability", "n2's file log is removed"),
+        ("flip", "exits", "pass", "n2 stayed down"),
+        ("remove", "exits", "pass", "n2 stayed down"),
+        ("flip", "hangs", "pass", "n2 stayed down"),
+        ("flip", "refuses", "pass", "n2 did not serve every final read"),
+        ("flip", "spreads", "fail: progress: n1, n3 remained unavailable", ""),
     ],
 )
 def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict, words):

@@ -20,7 +20,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import MissingRequirement, RunError
 from chaosctl.support.units import NS_PER_S
-from tests.conftest import IS_FULL, skip_at_end
+from tests.conftest import skip_at_end
 from tests.runner.runtimes.leftovers import MARK_VARIABLE, wait_for_leftovers
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
@@ -48,8 +48,6 @@ SHORT_RUN_OVERRIDES = (
 )
 """One isolation in place of the default plan, which `make conformance` waits for."""
 
-DURATION_OVERRIDES = () if IS_FULL else SHORT_RUN_OVERRIDES
-
 LOCK_CHECKS = {"mutual-exclusion", "fencing-tokens", "free-lock-granted"}
 
 pytestmark = pytest.mark.processes
@@ -69,16 +67,14 @@ def run_example(tmp_path, monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
-@pytest.mark.scaled
+@pytest.mark.rows(ci=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("name", "valid"),
-    [
-        pytest.param("kvd", "fail", marks=pytest.mark.thorough),
-        pytest.param("majority", "pass", marks=pytest.mark.conformance),
-    ],
+    ("name", "valid", "size"), [("kvd", "fail", "short"), ("kvd", "fail", "long"), ("majority", "pass", "long")]
 )
-def test_only_majority_writes_survive_a_partition(run_example, name, valid):
-    verdict = run_example(f"kvd/{name}.toml", *DURATION_OVERRIDES).verdict
+def test_only_majority_writes_survive_a_partition(run_example, name, valid, size):
+    overrides = SHORT_RUN_OVERRIDES if size == "short" else ()
+    verdict = run_example(f"kvd/{name}.toml", *overrides).verdict
     assert verdict.checks["linearizable"].result == valid
 
 
@@ -100,7 +96,7 @@ def test_the_example_store_goes_on_after_a_torn_append(tmp_path):
 )
 def test_two_primaries_fail_the_checks(run_example, name, may_fail):
     """Which of the checks in `may_fail` fail depends on timing, but at least one must."""
-    verdict = run_example(f"failover/{name}.toml", *DURATION_OVERRIDES).verdict
+    verdict = run_example(f"failover/{name}.toml").verdict
 
     failed = {check_name for check_name, check in verdict.checks.items() if check.result == "fail"}
     assert failed <= may_fail
@@ -204,7 +200,7 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
 """.replace("LONG", "x" * 300)  # An argument that is too long to be a file name.
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("operation", "message"),

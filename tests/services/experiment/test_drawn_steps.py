@@ -59,7 +59,7 @@ def drawn_faults(text, *overrides):
     return [fault for experiment in drawn_experiments(text, *overrides) for fault in experiment.faults]
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "overrides"),
@@ -92,7 +92,7 @@ def restarts_several(fault):
     return isinstance(fault, Crash) and (fault.target == "all" or len(target_names(fault.target)) > 1)
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "promise", "is_forbidden"),

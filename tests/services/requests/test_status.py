@@ -40,7 +40,7 @@ def run(tmp_path_factory):
     return Run(tmp_path_factory.mktemp("status"), FAULTS, experiment=EXPERIMENT)
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "code", "statuses", "arrived"),

@@ -68,18 +68,12 @@ def run_file(tmp_path, monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
-EXPERIMENTS_IN_CI = ("etcd/partition",)
 SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in SYSTEMS]
-
-
-def suite_of(experiment):
-    """Return the mark that decides when an experiment runs: most take too long for CI."""
-    return pytest.mark.thorough if experiment in EXPERIMENTS_IN_CI else pytest.mark.conformance
 
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.parametrize("name", [pytest.param(name, marks=suite_of(name)) for name in SYSTEM_EXPERIMENTS])
+@pytest.mark.parametrize("name", SYSTEM_EXPERIMENTS)
 def test_a_real_system_ends_as_published(run_file, name):
     run = run_file(library.find_experiment(name))
     assert run.as_expected, run.why
@@ -89,7 +83,7 @@ def test_a_real_system_ends_as_published(run_file, name):
 
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", ["postgresql", pytest.param("mariadb", marks=pytest.mark.conformance)])
+@pytest.mark.parametrize("name", ["postgresql", "mariadb"])
 def test_a_database_is_serializable_through_a_crash(run_file, name):
     crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
     run = run_file(library.find_experiment(f"{name}/serializable"), crash)

@@ -27,7 +27,6 @@ from tests.analysis.checks.txn_stores import (
     parse_history,
     random_history,
 )
-from tests.conftest import quick_first
 
 # The levels that the stores `ReadCommittedStore` and `SnapshotStore` provide.
 READ_COMMITTED = ["read-uncommitted", "read-committed", "strong-session-read-uncommitted"]
@@ -152,7 +151,8 @@ def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
 
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize(("store", "levels"), [(SnapshotStore, SNAPSHOT), (ReadCommittedStore, READ_COMMITTED)])
-@pytest.mark.parametrize("seed", quick_first(1, range(6)))
+@pytest.mark.rows(quick={"seed": [0]})
+@pytest.mark.parametrize("seed", range(6))
 def test_a_weak_store_passes_its_levels_and_fails_serializable(
     workload: str, store: type[SerialStore], levels: list[str], seed: int
 ) -> None:
