@@ -1,1 +1,1 @@
-"""Analyzes a recording: its history, checks, metrics and verdict. Nothing here needs a running system."""
+"""Analyzes a recording: its facts, checks, metrics and verdict. Nothing here needs a running system."""

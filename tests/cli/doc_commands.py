@@ -149,7 +149,7 @@ def fast_version(words: list[str]) -> list[str]:
     services = [file for file in explored if _experiment_contains(file, SERVICE_HEADER)]
     if applications or services:
         return ["validate", *(applications or services)]
-    if "--save-baseline" in arguments or "--baseline" in arguments:  # Twenty runs. test_baseline.py tests both.
+    if "--save-baseline" in arguments or "--baseline" in arguments:  # Twenty runs. See tests/search/baselines.
         return ["validate", *(word for word in arguments if not word.startswith("-"))]
     if name == "run" and "--simulate" not in arguments:
         needs_processes = any(

@@ -9,10 +9,10 @@ Start reading at `decide`, which uses the other modules:
 - `blame`: after which fault the damage appeared in a service.
 - `thresholds`: whether the metrics meet the thresholds in the experiment file.
 - `missed_thresholds`: which operations have missed a threshold.
-- `coverage`, `fault_effects`, `steady_state` and `overload`: whether the run tested anything.
-- `gap`: the type for each reason why the run may have tested nothing.
+- `inconclusive`, `fault_effects`, `steady_state` and `overload`: whether the run tested anything.
+- `inconclusive_reason`: the type for each reason why the run may have tested nothing.
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
-- `machine`: whether a busy machine disturbed the run.
+- `busy_machine`: whether a busy machine disturbed the run.
 - `margins`: how far that can have moved a metric.
 - `gravity`: which of the violations is the gravest.
 - `explanation`: the sentence that explains the verdict.

@@ -1,6 +1,6 @@
 """Decides whether the system worked without faults: the "steady state" of chaos engineering.
 
-If it did not, the run cannot show what the faults did to it, and `coverage` makes the verdict unknown. The system is
+If not, the run cannot show what the faults did to it, and `inconclusive` makes the verdict unknown. The system is
 steady if most operations succeed and, where the system has a leader, some node leads. Only a short *window* before the
 fault counts, and no time before the first success, when the nodes are still starting:
 

@@ -31,7 +31,7 @@ Path("later").touch()
 assert os.stat("later").st_uid == 0
 """
 
-NETWORK = "from chaosctl.services.linux import namespaces; namespaces.main()"
+NETWORK = "from chaosctl.services.network import namespaces; namespaces.main()"
 
 
 @pytest.fixture(autouse=True, scope="module")
