@@ -28,6 +28,7 @@ from chaosctl.support.text import wrap_words
 
 MAX_COLUMNS = 120
 INDENT = "  "
+CRASHES_TITLE = "what if it crashes here?"
 
 
 def entry_lines(entries: Sequence[Entry]) -> str:
@@ -48,13 +49,13 @@ def entry_lines(entries: Sequence[Entry]) -> str:
     return "\n".join(lines)
 
 
-def entry_page(entry: Entry) -> str:
-    """Return the page of one entry."""
-    lines = _description_lines(entry.text) + _sections(entry)
+def entry_page(entry: Entry, *, show_all: bool) -> str:
+    """Return the page of one entry. Without `show_all`, each crash step of a pattern gets only one line."""
+    lines = _description_lines(entry.text) + _sections(entry, show_all=show_all)
     return "\n".join([entry.name, *(f"{INDENT}{line}".rstrip() for line in lines)])
 
 
-def _sections(entry: Entry) -> list[str]:
+def _sections(entry: Entry, *, show_all: bool) -> list[str]:
     sections: list[list[str]] = []
     match entry:
         case ExperimentEntry():
@@ -67,9 +68,12 @@ def _sections(entry: Entry) -> list[str]:
                 _table_section("checks of this pattern only", entry.own_checks),
                 _options_section(entry.options),
                 _table_section("broken variants, for system.broken", entry.broken),
-                _crashes_section(entry.crashes) if entry.crashes else [],
-                _triggers_section(entry.when) if entry.when else [],
             ]
+            if entry.crashes and not show_all:
+                sections.append(_crash_summary_section(entry.name, entry.crashes))
+            else:
+                sections.append(_crashes_section(entry.crashes) if entry.crashes else [])
+                sections.append(_triggers_section(entry.when) if entry.when else [])
         case SystemEntry():
             sections = [_list_section("workloads", *entry.workloads), _options_section(entry.options)]
         case WorkloadEntry():
@@ -91,13 +95,30 @@ def _sections(entry: Entry) -> list[str]:
     return [line for section in sections for line in section]
 
 
+def _crash_summary_section(pattern_name: str, table: CrashTable) -> list[str]:
+    """Return one line for the crash at each step, numbered as in `_crashes_section`."""
+    rows = [("", "who crashes", "after", "outcome")]
+    for number, row in enumerate(table.rows, 1):
+        outcome = f"{row.outcome}*" if row.blocked else row.outcome
+        rows.append((f"{number}.", row.actor, row.after, outcome))
+    actor_width = max(len(actor) for _, actor, _, _ in rows)
+    after_width = max(len(after) for _, _, after, _ in rows)
+
+    lines = ["", CRASHES_TITLE, *_wrap_with_label(INDENT, table.introduction), ""]
+    for label, actor, after, outcome in rows:
+        lines.append(f"{label:>4} {actor:<{actor_width}}  {after:<{after_width}}  {outcome}")
+    if any(row.blocked for row in table.rows):
+        lines.append(f"{INDENT}* Other nodes stay in doubt until the crashed one restarts.")
+    return [*lines, "", f"Recovery and triggers: chaosctl list patterns {pattern_name} --all"]
+
+
 def _crashes_section(table: CrashTable) -> list[str]:
     """Return what a crash at each step of one operation does, and how to try it."""
     introduction = (
         f"{table.introduction} Each step below is one simulation, in which the node is down for {table.restart_after}."
         " A client with no response cannot know the outcome."
     )
-    lines = ["", "what if it crashes here?", *_wrap_with_label(INDENT, introduction)]
+    lines = ["", CRASHES_TITLE, *_wrap_with_label(INDENT, introduction)]
     for number, row in enumerate(table.rows, 1):
         lines += ["", *_crash_lines(number, row)]
 

@@ -75,6 +75,9 @@ def list_(
     kind: Annotated[str | None, typer.Argument()] = None,
     name: Annotated[list[str] | None, typer.Argument()] = None,
     *,
+    show_all: Annotated[
+        bool, typer.Option("--all", help="For a pattern with crash steps: also show their recovery, and all triggers.")
+    ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
     """Show experiments, patterns, systems, faults, trials, workloads, checks and metrics.
@@ -101,7 +104,7 @@ def list_(
         text = "\n".join([*rename_notes(phrase), sections, *_recommendations(phrase)])
     else:
         found = {kind: [find_entry(kind, " ".join(name))] if name else catalogue_entries(kind)}
-        text = entry_page(found[kind][0]) if name else entry_lines(found[kind])
+        text = entry_page(found[kind][0], show_all=show_all) if name else entry_lines(found[kind])
 
     if as_json:
         print_json(found)

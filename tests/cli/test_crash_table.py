@@ -19,6 +19,7 @@ from chaosctl.support.errors import BadInput
 pytestmark = pytest.mark.thorough
 
 COLUMNS = 80
+SCREEN_LINES = 40
 
 POINTS_OF_NO_RETURN = {
     "two-phase-commit": {"coordinator": "logging its decision", "participant": "voting yes"},
@@ -42,10 +43,10 @@ class PrintedStep(NamedTuple):
 
 
 @cache
-def page_of(pattern):
+def page_of(pattern, options=("--all",)):
     app = typer.Typer()
     app.command()(list_)
-    return CliRunner().invoke(app, ["patterns", pattern], env={"COLUMNS": str(COLUMNS)}).stdout
+    return CliRunner().invoke(app, ["patterns", pattern, *options], env={"COLUMNS": str(COLUMNS)}).stdout
 
 
 def steps_of(pattern):
@@ -82,6 +83,20 @@ def test_outcome_turns_where_the_textbook_says(pattern):
         assert f"outcome {kept}; the client sees failure" not in step.text
     assert set(expected.values()) == {kept}
     assert max(map(len, page_of(pattern).splitlines())) <= COLUMNS
+
+
+@pytest.mark.parametrize("pattern", ["two-phase-commit", "tcc"])
+def test_default_page_has_one_line_for_each_step(pattern):
+    page = page_of(pattern, options=())
+    rows = re.findall(r"^ +(\d+\.) (.+?)  +(.+?)  +(.+?)(\*?)$", page, re.MULTILINE)
+    for (number, actor, after, outcome, star), step in zip(rows, steps_of(pattern), strict=True):
+        assert step.text.startswith(f"{number} The {actor} ")
+        assert f"crashes after {after}" in step.text
+        assert f"outcome {outcome};" in step.text
+        assert bool(star) == ("stayed" in step.text)
+    assert len(page.splitlines()) <= 2 * SCREEN_LINES
+    assert max(map(len, page.splitlines())) <= COLUMNS
+    assert f"chaosctl list patterns {pattern} --all" in page
 
 
 @pytest.mark.parametrize(
