@@ -9,8 +9,9 @@ A table belongs to the command above it. Its rows are listed in the page, each w
 A cell is the median of the seeds. If the place ends in `/spread`, it is their lowest and highest value.
 A table of crashes is the short version of "what if it crashes here?" in `chaosctl list patterns NAME`.
 An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
-part up to the next command. Tests fail if a page is out of date, or if a sentence of the guide no longer follows from
-its table (tests/cli/test_results.py).
+part up to the next command. If the block ends with a paragraph "  ...", it keeps its number of paragraphs.
+Tests fail if a page is out of date, or if a sentence of the guide no longer follows from its table
+(tests/cli/test_results.py).
 """
 
 import argparse
@@ -35,6 +36,7 @@ MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
 PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")), MORE_TABLES)
 COLUMNS = "100"
 SPREAD = "/spread"
+OMISSION = "  ..."
 
 TABLE = re.compile(
     r"^    (?P<command>chaosctl compare .+)\n\n"
@@ -75,6 +77,9 @@ class Shown:
             (pattern,) = json.loads(_output(f"{self.command} --json"))["patterns"]
             return _crash_table(pattern["crashes"]["rows"])
         lines = [line.rstrip() for line in _output(self.command, self.page).splitlines()]
+        if self.written[-2:] == ("", OMISSION):
+            paragraphs = "\n".join(lines).split("\n\n")[: self.written.count("")]
+            return "\n\n".join([*paragraphs, OMISSION]).splitlines()
         ends = [number for number, line in enumerate(lines, 1) if line.startswith("  Next:")]
         return lines[: ends[0]] if ends else lines
 

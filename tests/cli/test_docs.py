@@ -193,6 +193,7 @@ def checkout(tmp_path):
 
 
 PAGES_TO_RUN = [page for page in PAGES if page.name not in ("extend.md", TRANSACTIONS)]
+PAGES_TO_RUN.sort(key=lambda page: page.name == "cheat-sheet.md")  # Last, so that CI runs how-to pages.
 
 
 @pytest.mark.rows(ci={"size": ["short"]})
@@ -241,7 +242,7 @@ def test_commands_exit_as_documented(page, size, checkout):
 
 @pytest.mark.conformance
 def test_the_edits_of_the_tutorial_end_as_it_says():
-    fault, threshold, other_faults = re.findall(
+    fault, threshold, other_faults, _ = re.findall(
         r"```toml\n(.*?)```", (DOCS / "tutorial.md").read_text("utf-8"), re.DOTALL
     )
     CliRunner().invoke(app, ["new", "my-test", "--pattern", "raft-election"])
@@ -264,7 +265,7 @@ def test_no_exemption_is_unused():
 
 @pytest.mark.parametrize(
     ("page", "name"),
-    [(DOCS / "your-service.md", "kvd"), (DOCS / "your-election.md", "election")],
+    [(ROOT / "README.md", "kvd"), (DOCS / "your-service.md", "kvd"), (DOCS / "your-election.md", "election")],
 )
 def test_the_service_is_shown_as_it_is(page, name):
     blocks = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
