@@ -125,7 +125,7 @@ def test_a_former_option_of_a_workload_is_rejected():
     assert_rejected('system.pattern = "split-brain"\n', "workload.options.opening=5", "balance")
 
 
-@pytest.mark.ci_rows(1)
+@pytest.mark.rows(ci=1)
 @pytest.mark.parametrize("kind", ["pattern", "metric", "check"])
 def test_commands_reject_a_former_name(kind):
     Path("history.edn").write_text("[]")
