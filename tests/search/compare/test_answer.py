@@ -49,7 +49,7 @@ def test_named_metrics_come_first_whatever_they_show():
         "The medians of availability do not clearly differ. Any difference is negligible, or may be noise.",
         "lost-writes was not compared: fewer than two variants measured it.",
     ]
-    rows = re.findall(r'<th scope="row">(\w+)', compare_page(document, {}))
+    rows = re.findall(r'<th scope="row">([\w-]+)', compare_page(document, {}))
     assert {"leader-changes", "availability", "throughput"} <= set(rows)
 
 
