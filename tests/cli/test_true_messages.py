@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from chaosctl.runner.runtimes.virtual_clock import VirtualClock
+from chaosctl.runner.runtimes.event_loop import VirtualClock
 from chaosctl.support.errors import BadInput, MissingRequirement
 from tests.cli.ci_results import PASSING_EXPERIMENT, red_suites
 from tests.cli.commands import chaosctl, write

@@ -18,8 +18,8 @@ from chaosctl.node import stepper
 from chaosctl.node.node import Node
 from chaosctl.node.role import Role
 from chaosctl.node.stepper import ForeignAwait, Stepper
+from chaosctl.runner.runtimes.event_loop import SimulationLimitError
 from chaosctl.runner.runtimes.simulation import run_simulated
-from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.units import to_ns
 from tests.node.fake_host import Bench, make_pattern
 from tests.runner.runtimes.simulated import launch

@@ -25,7 +25,7 @@ from chaosctl.play.simulated import GameSimulation, Simulated
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.wording.formatting import span_text
-from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
+from chaosctl.runner.runtimes.event_loop import SimulationLimitError
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 from tests.patterns.expectations import EXPECTATIONS

@@ -2,7 +2,7 @@
 
 Each number is stored as a *loss*, for which higher is worse: seconds of downtime, the ratio of failed requests, the
 median latency without faults, or the number of requests that clean stops have dropped.
-This module measures, and `baselines/real_changes.py` decides.
+This module measures, and `baselines/real_regressions.py` decides.
 """
 
 from collections.abc import Iterator, Sequence

@@ -28,7 +28,7 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.folder import write_text
 from chaosctl.recording.files.measurements import MetricKey
-from chaosctl.search.gate import ExpectedBug, Gate, Runs
+from chaosctl.search.combined_verdict import ExpectedBug, Gate, Runs
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, SeedResult, median_upper_bound, plan_of, run_seed
 from chaosctl.search.statistics import Sample

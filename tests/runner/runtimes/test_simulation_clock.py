@@ -6,9 +6,9 @@ scheduled with `call_at`. Times are in nanoseconds.
 
 import pytest
 
-from chaosctl.runner.runtimes import virtual_clock
+from chaosctl.runner.runtimes import event_loop
+from chaosctl.runner.runtimes.event_loop import SimulationLimitError
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
-from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.units import NS_PER_S
 from tests.runner.runtimes.simulated import ANY_SEED, MS
 
@@ -96,7 +96,7 @@ def test_a_deadlock_is_detected() -> None:
 
 
 def test_an_event_that_reschedules_itself_hits_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 1_000)
+    monkeypatch.setattr(event_loop, "MAX_STEPS_PER_INSTANT", 1_000)
 
     async def main(simulation: Simulation) -> None:
         def reschedule() -> None:
@@ -110,7 +110,7 @@ def test_an_event_that_reschedules_itself_hits_the_step_limit(monkeypatch: pytes
 
 
 def test_a_task_that_only_yields_hits_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 1_000)
+    monkeypatch.setattr(event_loop, "MAX_STEPS_PER_INSTANT", 1_000)
 
     async def main(simulation: Simulation) -> None:
         while True:
@@ -121,7 +121,7 @@ def test_a_task_that_only_yields_hits_the_step_limit(monkeypatch: pytest.MonkeyP
 
 
 def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_PENDING_EVENTS", 1_000)
+    monkeypatch.setattr(event_loop, "MAX_PENDING_EVENTS", 1_000)
 
     async def main(simulation: Simulation) -> None:
         def double() -> None:
@@ -136,7 +136,7 @@ def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.Mon
 
 
 def test_a_limit_has_one_cause_whenever_a_run_reaches_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_PENDING_EVENTS", 10)
+    monkeypatch.setattr(event_loop, "MAX_PENDING_EVENTS", 10)
 
     def error_of(time_ns: int, timer_count: int) -> SimulationLimitError:
         async def main(simulation: Simulation) -> None:
@@ -151,7 +151,7 @@ def test_a_limit_has_one_cause_whenever_a_run_reaches_it(monkeypatch: pytest.Mon
 
     early_backlog = error_of(MS, timer_count=20)
     late_backlog = error_of(900 * MS, timer_count=20)
-    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 5)
+    monkeypatch.setattr(event_loop, "MAX_STEPS_PER_INSTANT", 5)
     busy_loop = error_of(MS, timer_count=8)
 
     assert str(early_backlog) != str(late_backlog)
@@ -187,7 +187,7 @@ def test_pending_events_are_dropped_when_main_returns() -> None:
 
 def test_the_event_rate_limit_is_deterministic(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two events per millisecond, where one is allowed, use up the burst of 100 after 100 ms."""
-    monkeypatch.setattr(virtual_clock, "MAX_BURST_EVENTS", 100)
+    monkeypatch.setattr(event_loop, "MAX_BURST_EVENTS", 100)
 
     async def main(simulation: Simulation) -> None:
         def reschedule() -> None:

@@ -20,9 +20,9 @@ from pathlib import Path
 import pytest
 
 from chaosctl.runner.runtimes import guard, watchdog
+from chaosctl.runner.runtimes.event_loop import SimulationLimitError
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation
-from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from tests.conftest import HANG_TIMEOUT_S
 from tests.runner.runtimes.simulated import MS, Exit, Output, launch, program_of, simulate
 

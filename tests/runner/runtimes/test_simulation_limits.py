@@ -23,12 +23,12 @@ from chaosctl.patterns.consensus.paxos import Acceptor, Prepare
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.runner.runtimes import virtual_clock, watchdog
+from chaosctl.runner.runtimes import event_loop, watchdog
+from chaosctl.runner.runtimes.event_loop import SimulationLimitError
 from chaosctl.runner.runtimes.guard import NotInSimulationError
 from chaosctl.runner.runtimes.runtime import Launch
 from chaosctl.runner.runtimes.simulated_node import SimulatedHost
 from chaosctl.runner.runtimes.simulation import Simulation, run_simulated
-from chaosctl.runner.runtimes.virtual_clock import SimulationLimitError
 from chaosctl.support.errors import ExitCode, RunError
 from tests.runner.runtimes.simulated import ANY_SEED, MS, launch, simulate
 
@@ -89,13 +89,13 @@ def make_paxos_plan() -> Plan:
 
 
 def test_endless_zero_sleeps_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 2_000)
+    monkeypatch.setattr(event_loop, "MAX_STEPS_PER_INSTANT", 2_000)
     with pytest.raises(SimulationLimitError, match=r"2,000 steps at 0\.001000 s"):
         run_role(YieldsForever, until_ms=2)
 
 
 def test_endless_messages_without_latency_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 100)
+    monkeypatch.setattr(event_loop, "MAX_STEPS_PER_INSTANT", 100)
 
     async def scenario(simulation: Simulation) -> None:
         simulation.on_line = simulation.deliver
@@ -112,7 +112,7 @@ def test_a_killed_role_cannot_send_from_finally() -> None:
 
 
 def test_hitting_a_limit_makes_the_verdict_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 10)
+    monkeypatch.setattr(event_loop, "MAX_STEPS_PER_INSTANT", 10)
     result = run_in_simulation(make_paxos_plan(), results_folder=None)
 
     assert (result.verdict.verdict, result.exit_code) == ("unknown", ExitCode.UNKNOWN)

@@ -19,7 +19,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.runner.subjects.pattern import PatternSubject
 from chaosctl.search.baselines.real import RUN_COUNT, WITHOUT_FAULTS, BaselineRun, ClientLoss, LossKey
-from chaosctl.search.baselines.real_changes import judge, needs_more_runs, sensitivity_of, why_unusable
+from chaosctl.search.baselines.real_regressions import judge, needs_more_runs, sensitivity_of, why_unusable
 from chaosctl.search.statistics import rank_sum_p_value
 from tests.cli.ci_results import is_red
 

@@ -31,7 +31,7 @@ from chaosctl.search.baselines.simulated import (
     path_of,
     read,
 )
-from chaosctl.search.baselines.simulated_changes import changes_in, compare_with, find_changes
+from chaosctl.search.baselines.simulated_regressions import changes_in, compare_with, find_changes
 from chaosctl.search.seed_job import Failures, SeedResult
 from chaosctl.support.errors import BadInput
 from chaosctl.support.machine import core_count
