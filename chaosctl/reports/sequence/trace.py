@@ -22,11 +22,12 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.calls import calls_of, workload_calls
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import CheckResult
+from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import NO_REPLY_ERRORS, Operation
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.excerpt.followed import calls_behind_reads
 from chaosctl.reports.sequence.excerpt.logs import ExcerptLogs
-from chaosctl.reports.sequence.excerpt.scope import scope_of_failure, with_earlier_faults
+from chaosctl.reports.sequence.excerpt.scope import ExcerptScope, scope_of_failure, with_earlier_faults
 from chaosctl.reports.sequence.excerpt.trail import Trail
 from chaosctl.reports.sequence.notes import Notes, event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank, join
@@ -53,7 +54,6 @@ class TraceSteps:
         self._info = recording.info
         self._calls = {call.last.index: call for call in calls_of(recording)}
         self._final_reads = {call.invoked.index for call in calls_of(recording) if call.invoked.final}
-        self._exits = own_exits(recording)[:1]
         self._actions = [entry for entry in entries if isinstance(entry, Action)]
 
         scopes = [scope_of_failure(recording, check) for check in checks]
@@ -63,11 +63,9 @@ class TraceSteps:
         self._causes: set[Action] = set()
         for scope in scopes:
             self._causes.update(Trail(self._info, scope, ExcerptLogs(self._info, scope, entries)).causes)
-        self._causes.update(self._last_inputs(entries))
-        self._threads = {*self._cited_calls, *threads_of(self._causes), *calls_behind_reads(recording, scopes[0])}
-        if not self._cited and scopes[0].evidence.is_overdue:  # The system is stuck, and a failed request shows where.
-            failed = [call for call in workload_calls(recording) if call.outcome != "ok"]
-            self._threads.update(call.invoked.index for call in failed[-1:])
+        deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
+        self._causes.update(_input_before_exit(recording, deliveries), self._late_inputs(deliveries))
+        self._threads = self._threads_to_follow(recording, scopes[0])
 
         whole = replace(
             with_earlier_faults(recording, scopes[0]), start_ns=0, end_ns=END_OF_TIME, shows_each_fault=True
@@ -104,23 +102,22 @@ class TraceSteps:
             return True
         return any(action.row.id in evidence.message_ids for evidence in self._evidence)
 
-    def _last_inputs(self, entries: Sequence[Entry]) -> Iterator[TracedMessage]:
-        """Yield the messages that may be causes, although no handler has recorded them as such.
-
-        These are the last message that a node got before it exited, and a late one that reached a node while that node
-        worked on a cited request.
-        """
-        deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
-        for exited in self._exits:
-            earlier = [each.message for each in deliveries if each.time_ns <= exited.time]
-            yield from [message for message in earlier if message.receiver == exited.node][-1:]
-
+    def _late_inputs(self, deliveries: Sequence[Delivered]) -> Iterator[TracedMessage]:
+        """Yield the late messages that a node got during a cited request. No handler records them as its causes."""
         cited = [call for call in self._calls.values() if call.invoked.index in self._cited_calls]
-        for entry in deliveries:
-            message = entry.message
-            busy_nodes = [call.node for call in cited if call.invoked.time <= entry.time_ns <= call.ended_ns]
+        for delivery in deliveries:
+            message = delivery.message
+            busy_nodes = [call.node for call in cited if call.invoked.time <= delivery.time_ns <= call.ended_ns]
             if message.is_late and not message.is_periodic and message.receiver in busy_nodes:
                 yield message
+
+    def _threads_to_follow(self, recording: Recording, scope: ExcerptScope) -> set[int]:
+        """Return the operations of the evidence and of its causes, all of whose work is shown."""
+        threads = {*self._cited_calls, *threads_of(self._causes), *calls_behind_reads(recording, scope)}
+        if not self._cited and scope.evidence.is_overdue:  # The system is stuck, and a failed request shows where.
+            failed = [call.invoked.index for call in workload_calls(recording) if call.outcome != "ok"]
+            threads.update(failed[-1:])
+        return threads
 
     def _has_client(self, action: Action) -> bool:
         return isinstance(action, TracedMessage) and not {action.sender, action.receiver}.issubset(self._info.nodes)
@@ -252,6 +249,15 @@ def step_sentence(step: Step) -> str:
         actors = ", ".join(step.lifelines)
     sentence = f"{printable(actors)}: {step.text}" if actors else step.text
     return f"! {sentence}" if step.is_evidence else sentence
+
+
+def _input_before_exit(recording: Recording, deliveries: Sequence[Delivered]) -> Iterator[TracedMessage]:
+    """Yield the last message to the first node that exited by itself, because an exit records no cause."""
+    for exited in own_exits(recording)[:1]:
+        for delivery in reversed(deliveries):
+            if delivery.time_ns <= exited.time and delivery.message.receiver == exited.node:
+                yield delivery.message
+                return
 
 
 # Repeats.
