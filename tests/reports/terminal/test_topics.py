@@ -13,7 +13,7 @@ from tests.reports.terminal.screens import first_screen
 
 POINTS = {
     "elections": ["crashes", "starts an election", "request vote", "vote granted: yes", r"becomes leader \(term 2"],
-    "leader and workers": [r"downtime +1\.\d+ s", "no standby", "crashes", "restarts", "assigns a task"],
+    "leader and workers": [r"downtime +1\.\d+ s", "no standby", "assigns a task", "crashes", "restarts", "done"],
     "split brain": ["n5 and n4 were both", "withdraw", "ok: ", "becomes leader", "heals", "discards"],
     "no split brain": ["for the clients of n3 and n5", "n5 steps down", "n4 becomes leader", "n4 acknowledges"],
     "BASE": ["reads stale", "pending", r"order (\d+) \(lost", "heals", r"order \1 as filled"],
