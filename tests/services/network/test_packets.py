@@ -272,7 +272,7 @@ def test_nothing_is_left_when_an_ordinary_user_kills_chaosctl(mark, tmp_path):
     command = [*AS_ORDINARY_USER, sys.executable, "-m", "chaosctl", *arguments]
     chaosctl = subprocess.Popen(command, stdout=subprocess.DEVNULL)  # unshare becomes chaosctl.
     wait_until(lambda: sum("kvd.py --listen" in line for line in marked_processes(mark)) >= node_count)
-    assert any("linux.switch" in line for line in marked_processes(mark))
+    assert any("network.switch" in line for line in marked_processes(mark))
     data_folders = list(tmp_path.glob("*/*Z-*/nodes/*/data"))
     assert len(data_folders) == node_count
 
