@@ -153,17 +153,17 @@ def _crash_lines(number: int, row: CrashRow) -> list[str]:
 
 
 def _triggers_section(when: Triggers) -> list[str]:
-    """Return a pattern's messages, events and points, with an example of a fault's `when` for each."""
-    rows = {"message": ", ".join(when.message), "event": ", ".join(when.event), "point": ", ".join(when.point)}
+    """Return a pattern's messages, events and failpoints, with an example of a fault's `when` for each."""
+    rows = {"message": ", ".join(when.message), "event": ", ".join(when.event), "failpoint": ", ".join(when.failpoint)}
     lines = [*_table_section("what can trigger a fault", rows), "", "for example:"]
     if when.message:
         lines.append(f'  when = {{ message = "{when.message[0]}", nth = 3 }}  # the third one')
     if when.event:
         lines.append(f'  when = {{ event = "{when.event[0]}" }}')
-    if when.point:
-        lines.append(f'  when = {{ point = "{when.point[0]}:pre" }}')
+    if when.failpoint:
+        lines.append(f'  when = {{ failpoint = "{when.failpoint[0]}:pre" }}')
     sending = "Each send is a failpoint too: ROLE.send.MESSAGE, and likewise reply and rpc."
-    return [*lines, "", sending, '":pre" is before a point, and ":post" after it, or after an rpc\'s response.']
+    return [*lines, "", sending, '":pre" is before a failpoint, and ":post" after it, or after an rpc\'s response.']
 
 
 def _description_lines(text: str) -> list[str]:

@@ -2,8 +2,8 @@
 
 What a fault does, and how reports describe it, is in the subclass `Fault` of the package `faults`.
 
-Faults usually start at the times in the file. A `stepwise` run instead applies one fault at a time, as a *step*, and
-then waits until the system has recovered.
+Faults usually start at the times in the file. With `wait_for_recovery`, a run is *stepwise*: it applies one fault at a
+time, as a *step*, and then waits until the system has recovered.
 """
 
 import re
@@ -21,7 +21,7 @@ from chaosctl.node.file_points import FILE_POINT
 
 
 class When(TableModel):
-    """Starts a fault or a step at a message, an event or a named point. Use exactly one of these three."""
+    """Starts a fault or a step at a message, an event or a failpoint. Use exactly one of these three."""
 
     model_config = ConfigDict(populate_by_name=True)
 
@@ -29,23 +29,23 @@ class When(TableModel):
     """Waits until a node or a client sends a message of this type."""
     event: str | None = None
     """Waits until a node reports this event."""
-    point: str | None = None
+    failpoint: str | None = None
     """Waits until a node reaches this place in the pattern's code, or a service this call in `{data}`, such as
-    `rename draft to snapshot:pre`. `:pre` is just before the step, and `:post` just after it. `*` matches any point."""
+    `rename draft to snapshot:pre`. `:pre` is just before the step, and `:post` just after it. `*` matches all."""
     source: str | None = Field(None, alias="from")
     """Counts only the messages from this sender. Default: every sender."""
     dest: str | None = Field(None, alias="to")
     """Counts only the messages to this receiver. Default: every receiver."""
     node: str | None = None
-    """Counts only the events or points of this node or role. Default: every node. But if the `target` of a fault of
-    nodes has the role of the point, only its own passes count."""
+    """Counts only the events or failpoints of this node or role. Default: every node. But if the `target` of a fault of
+    nodes has the role of the failpoint, only its own passes count."""
     nth: int = Field(1, ge=1)
     """Which occurrence fires the trigger. Counting begins at the fault's `at`, and continues when a node restarts."""
     with_id: bool = False
     """Counts a message of an application only if its transaction has carried the `{id}` of a new request, which
     excludes polling. Each request has its own count."""
     probability: Share = Field(1.0, gt=0, le=1)
-    """The probability that a matching message, event or point is counted."""
+    """The probability that a matching message, event or failpoint is counted."""
 
 
 POWER_CUT: Final = "lose-unsynced"
@@ -176,21 +176,22 @@ class FaultTable(TableModel):
     role or a region means all of its nodes, and `{ random = "worker" }` means one of them. With `every`, `each`
     takes the nodes in turn, once each, as a rolling restart does."""
     adaptive: bool = False
-    """Adapts a step of a `stepwise` run to the system, as the default plan does. The step begins when there is exactly
-    one leader. A fault of 2.5 s or more is extended to outlast an election, and continues while a healthy majority has
-    no leader or is unavailable. If no failover happens, the step is retried once after a pause. The step is skipped if
-    its links were idle even in a failover. If it stops a majority of the nodes, its downtime is reported separately.
-    Without a `leader` request, an isolation or a crash also continues while requests through the other nodes fail."""
+    """Adapts a step of a run with `wait_for_recovery` to the system, as the default plan does. The step begins when
+    there is exactly one leader. A fault of 2.5 s or more is extended to outlast an election, and continues while a
+    healthy majority has no leader or is unavailable. If no failover happens, the step is retried once after a pause.
+    The step is skipped if its links were idle even in a failover. If it stops a majority of the nodes, its downtime is
+    reported separately. Without a `leader` request, an isolation or a crash also continues while requests through the
+    other nodes fail."""
 
     @property
     def file_point(self) -> str:
-        """The file call of a real program that `when.point` names, such as "rename draft to snapshot:pre", or "".
+        """The file call of a real program that `when.failpoint` names, such as "rename draft to snapshot:pre", or "".
 
         A node and a number in the point are left out.
         """
         if self.when is None:
             return ""
-        found = re.search(FILE_POINT, self.when.point or "")
+        found = re.search(FILE_POINT, self.when.failpoint or "")
         return found[0] if found else ""
 
     @property
@@ -221,7 +222,7 @@ class FaultTable(TableModel):
         return False
 
     def stepwise_only_keys(self) -> list[str]:
-        """Return the keys that this fault sets, and that have an effect only in a `stepwise` run."""
+        """Return the keys that this fault sets, and that have an effect only in a run with `wait_for_recovery`."""
         keys = []
         if self.awaits_leaders():
             keys.append("until")

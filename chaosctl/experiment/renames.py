@@ -99,6 +99,8 @@ RENAMES = {
         "leave_out": ["exclude"],
         "why": ["reason"],
         "pinned": ["sticky"],
+        "point": ["failpoint"],
+        "stepwise": ["wait_for_recovery"],
     },
     "value": {
         "takeover": ["failover"],

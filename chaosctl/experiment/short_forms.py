@@ -105,8 +105,8 @@ def _replace_words(value: object, words: Mapping[str, str]) -> object:
     elif isinstance(value, dict):
         for key in value.keys() & {*KEYS_WITH_NODES, *TABLES_WITH_NODES}:
             value[key] = _replace_words(value[key], words)
-        if isinstance(value.get("point"), str):
-            value["point"] = ROLE_IN_POINT.sub(lambda role: words.get(role[0], role[0]), value["point"])
+        if isinstance(value.get("failpoint"), str):
+            value["failpoint"] = ROLE_IN_POINT.sub(lambda role: words.get(role[0], role[0]), value["failpoint"])
     return value
 
 

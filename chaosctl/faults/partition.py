@@ -101,13 +101,13 @@ class Partition(Fault):
     """Blocks only the TCP connections between nodes to this port of a service, such as 7001 for `{peers:7001}`. The
     nodes stay connected, so there is no majority or minority side. Default: every port."""
     follower: int | None = Field(None, ge=1)
-    """Which follower loses its `link` from `leader` to `follower` in a `stepwise` run, counted in the order of the
-    nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
+    """Which follower loses its `link` from `leader` to `follower` in a run with `wait_for_recovery`, counted in the
+    order of the nodes. If an earlier step has cut that link, the next follower is chosen. Default: any."""
     until: Literal["failover", "one-leader"] | None = None
     """`failover` isolates the leader until a new leader is elected and the stale leader has stepped down. If that took
     5 s, the partition stays for another 5 s, or for `duration` if that is longer. It needs `shape = "isolate"` and
     `target = "leader"`. With `one-leader`, any partition outlasts its `duration` while there are two leaders. Both need
-    `stepwise`, and wait at most for `recovery_timeout`."""
+    `wait_for_recovery`, and wait at most for `recovery_timeout`."""
 
     @property
     def cuts_links(self) -> bool:

@@ -40,7 +40,7 @@ SYNC = "5ms"
 MAX_OPTION_VALUES = {"accounts": 6, "keys": 3}
 """Upper limits for these options in a built-in experiment, so that all of its data fits on the page."""
 
-KEYS_OF_MOVES = ("name", "description", "duration", "faults", "stepwise")
+KEYS_OF_MOVES = ("name", "description", "duration", "faults", "wait_for_recovery")
 """The top-level keys that the game writes itself."""
 
 DROPPED_KEYS = {

@@ -40,7 +40,7 @@ class ExploreOptions:
     """How far an exploration goes. None means that the user has set no limit."""
 
     limit: int | None = None
-    """The number of single faults to try at most, or of crashes at the points of a service."""
+    """The number of single faults to try at most, or of crashes at the failpoints of a service."""
     seconds: float | None = None
     is_thorough: bool = False
     """For an application: whether every message gets faults, and not only one of each group."""

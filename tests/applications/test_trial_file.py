@@ -147,7 +147,7 @@ def test_two_trials_cannot_have_one_name():
 @pytest.mark.parametrize(
     "line",
     [
-        *('duration = "1s"', 'grace = "1s"', "stepwise = true"),
+        *('duration = "1s"', 'grace = "1s"', "wait_for_recovery = true"),
         *(f"workload.{key} = 2" for key in ("rate", "clients", "max_clients", "burst", "partition_writes")),
         *(f"workload.{key} = []" for key in ("stages", "script")),
         *('workload.arrivals = "even"', "workload.hang_up = true", "workload.options = {}"),

@@ -50,7 +50,7 @@ COMMITS = {
 
 
 def create_project(folder):
-    [recommended] = re.findall(r"```text\n(stepwise = true\n.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
+    [recommended] = re.findall(r"```text\n(wait_for_recovery = true\n.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     (folder / "chaos").mkdir()
     (folder / "chaos/store.toml").write_text(recommended + SERVICE)
     shutil.copy(Path(__file__).with_name("replicated_store.py"), folder / "chaos/store.py")

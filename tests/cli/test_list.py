@@ -110,7 +110,7 @@ def test_pattern_lists_its_triggers():
     (row,) = json.loads(run_list("patterns", "raft", "--json").stdout)["patterns"]
     assert "request_vote" in row["when"]["message"]
     assert "became_leader" in row["when"]["event"]
-    assert "voter.vote" in row["when"]["point"]
+    assert "voter.vote" in row["when"]["failpoint"]
 
 
 @pytest.mark.thorough

@@ -57,6 +57,6 @@ def test_a_fault_that_needs_linux_is_refused_before_a_node_starts(tmp_path, faul
 @pytest.mark.conformance
 def test_a_stepwise_run_names_the_fault_that_it_left_out(tmp_path):
     faults = f'faults=[{HALF_OPEN}, {{kind = "reset", at = "0.3s", duration = "0.1s"}}]'
-    settings = [faults, "stepwise=true", "duration=1s", "workload.rate=10"]
+    settings = [faults, "wait_for_recovery=true", "duration=1s", "workload.rate=10"]
     Program(tmp_path).run("run", SERVICE, *(f"--set={each}" for each in settings), **ON_MACOS)
     assert "Not tried: half-open (only Linux" in Program(tmp_path).run("report").stdout

@@ -38,7 +38,7 @@ SETTINGS = {
         'faults=[{ kind = "crash", target.random = "OLD" }]',
         'faults=[{ kind = "loss", from = "OLD" }]',
         'faults=[{ kind = "partition", groups = [["OLD"], ["n1"]] }]',
-        'faults=[{ kind = "crash", when.point = "OLD.begin:pre" }]',
+        'faults=[{ kind = "crash", when.failpoint = "OLD.begin:pre" }]',
     ],
     "message": [
         'faults=[{ kind = "crash", target = "n1", when.message = "OLD" }]',
@@ -52,6 +52,8 @@ KEY_SETTINGS = {
     "leave_out": (SERVICE, 'system.service.actions.wipe={ post = "/wipe", leave_out = true }'),
     "why": (RAFT, 'expect.why="it needs real time"'),
     "pinned": (RAFT + "workload.sticky = false\n", "workload.pinned=true"),
+    "point": (RAFT, 'faults=[{ kind = "crash", when.point = "voter.vote:pre" }]'),
+    "stepwise": (SERVICE, "stepwise=true"),
     "takeover": (RAFT, 'faults=[{ kind = "crash", target = "leader", until = "takeover" }]'),
 }
 

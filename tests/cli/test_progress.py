@@ -59,7 +59,7 @@ def test_a_log_gets_each_step_and_each_long_wait_unless_it_is_quiet(tmp_path, mo
 def test_a_terminal_shows_what_the_run_waits_for_and_no_stray_control_codes(tmp_path):
     ours, theirs = os.openpty()
     command = [sys.executable, "-m", "chaosctl", "run", write_followers(tmp_path, "forgets")]
-    command += ["--set", "stepwise=false", "--set", "grace=2s"]
+    command += ["--set", "wait_for_recovery=false", "--set", "grace=2s"]
     shown = b""
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=theirs, env=os.environ | {"TERM": "xterm"}):
         os.close(theirs)

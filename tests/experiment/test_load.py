@@ -94,8 +94,8 @@ def test_files_from_windows_editors_are_accepted(text, catalogue):
 
 @pytest.mark.parametrize("point", ["voter.vote:pre", "n1/voter.send.request_vote:post#2"])
 def test_point_may_name_node_and_occurrence(point, catalogue):
-    text = write_experiment(faults=[{"kind": "crash", "target": "n1", "when": {"point": point}}])
-    assert load(text, catalogue).faults[0].when.point == point
+    text = write_experiment(faults=[{"kind": "crash", "target": "n1", "when": {"failpoint": point}}])
+    assert load(text, catalogue).faults[0].when.failpoint == point
 
 
 def test_a_command_may_send_any_message(catalogue):
@@ -236,8 +236,8 @@ def test_unknown_event_gets_a_hint():
 
 
 def test_unknown_point_gets_a_hint():
-    text = write_experiment("raft", faults=[{"kind": "crash", "when": {"point": "voter.votes:pre"}}])
-    with pytest.raises(BadInput, match=r'unknown point "voter.votes"\. Did you mean "voter.vote"\?'):
+    text = write_experiment("raft", faults=[{"kind": "crash", "when": {"failpoint": "voter.votes:pre"}}])
+    with pytest.raises(BadInput, match=r'unknown failpoint "voter.votes"\. Did you mean "voter.vote"\?'):
         load(text, real_catalogue())
 
 

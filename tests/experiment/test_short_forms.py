@@ -31,8 +31,8 @@ def targets_of(run):
         ),
         ("system.roles.participant = 3", "system.roles.resource-manager = 3"),
         (
-            'faults = [{ kind = "crash", when = { point = "n1/coordinator.decision:post" } }]',
-            'faults = [{ kind = "crash", when = { point = "n1/transaction-manager.decision:post" } }]',
+            'faults = [{ kind = "crash", when = { failpoint = "n1/coordinator.decision:post" } }]',
+            'faults = [{ kind = "crash", when = { failpoint = "n1/transaction-manager.decision:post" } }]',
         ),
     ],
 )

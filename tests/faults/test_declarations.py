@@ -12,7 +12,7 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 from tests.faults.fake_run import load_table, parse_table
 
-AT_UNLINK = 'when.point = "unlink log:pre"'
+AT_UNLINK = 'when.failpoint = "unlink log:pre"'
 FAILOVER = 'target = "leader", until = "failover"'
 POWER_CUT = 'disk = "lose-unsynced"'
 WHOLE_TABLE = ""
@@ -40,8 +40,8 @@ def load_with(system: str, kind: str, keys: str) -> None:
         ("crash", 'target = "n1", restart_after = "1s"', 'duration = "1s"', "duration"),
         ("crash", AT_UNLINK, "sole_copy = true", "sole_copy"),
         ("crash", f'{AT_UNLINK}, target = "n1", sole_copy = true', 'when.event = "voted"', "sole_copy"),
-        ("crash", f'when.point = "tear log:pre", {POWER_CUT}', 'disk = "keep"', "when"),
-        ("crash", f'when.point = "tear log:pre", {POWER_CUT}', 'when.point = "tear log:post"', "when"),
+        ("crash", f'when.failpoint = "tear log:pre", {POWER_CUT}', 'disk = "keep"', "when"),
+        ("crash", f'when.failpoint = "tear log:pre", {POWER_CUT}', 'when.failpoint = "tear log:post"', "when"),
         ("crash", 'when = { event = "voted", probability = 0.5 }', f"{AT_UNLINK}, when.probability = 0.5", "when"),
         ("crash", AT_UNLINK, 'signal = "TERM"', "signal"),
         ("crash", 'target = "n1", file = "log", disk = "flip"', 'disk = "wipe"', "file"),
@@ -53,8 +53,8 @@ def load_with(system: str, kind: str, keys: str) -> None:
         ("pause", f'{FAILOVER}, duration = "2s"', 'head_start = "1s"', "head_start"),
         ("pause", 'target = "n1", head_start = "1s", duration = "1001ms"', 'duration = "1s"', "head_start"),
         ("pause", 'target = "n1"', 'head_start = "1s"', "head_start"),
-        ("stall", 'when.point = "*", duration = "1s"', 'every = "2s"', "every"),
-        ("stall", 'when.point = "*", duration = "1s"', 'target = "each"', "target"),
+        ("stall", 'when.failpoint = "*", duration = "1s"', 'every = "2s"', "every"),
+        ("stall", 'when.failpoint = "*", duration = "1s"', 'target = "each"', "target"),
         ("clock", 'target = "n1", drift = 0.1', 'target = "each"', "target"),
         ("disk", 'target = "n1", mode = "full"', 'until = "one-leader"', "until"),
         ("delay", 'amount = "1s"', 'until = "one-leader"', "until"),

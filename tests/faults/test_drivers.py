@@ -8,7 +8,7 @@ from tests.faults.fake_run import FakeRun, load_table
 PAUSE = load_table("pause", target="n1", duration="2s")
 AT_VOTE = load_table("pause", when={"message": "vote"})
 AT_LEADER = load_table("pause", target="leader")
-AT_FILE_CALL = load_table("crash", target="n1", when={"point": "unlink log:pre"}, duration="2s")
+AT_FILE_CALL = load_table("crash", target="n1", when={"failpoint": "unlink log:pre"}, duration="2s")
 
 
 @pytest.mark.parametrize(("options", "end_s"), [({}, 6), ({"has_timer": False}, 9)])

@@ -42,7 +42,7 @@ def actions(monkeypatch):
         body = envelope["body"]
         if envelope["dest"] != "runner":
             return host, "message", body["type"]
-        action = {"point_reached": "point", "event": "event"}.get(body["type"], "report")
+        action = {"point_reached": "failpoint", "event": "event"}.get(body["type"], "report")
         return host, action, body.get(action)
 
     def cut_short(*_):
@@ -64,7 +64,7 @@ def actions(monkeypatch):
 def test_no_send_or_sync_comes_between_a_trigger_and_its_fault(pattern, sample, actions):
     text = f'duration = "{LOAD_NS}ns"\nsettle = "10ms"\nsystem.pattern = "{pattern}"'
     record_in_memory(plan_of(text, 1), messages_wanted=True, report_points=True)
-    steps = {(key, name) for host, key, name in actions if key in ("point", "message", "event")}
+    steps = {(key, name) for host, key, name in actions if key in ("failpoint", "message", "event")}
     cases = [(step, kind) for step in sorted(steps) for kind in ("crash", "pause")]
     Random(pattern).shuffle(cases)
     checked = 0
@@ -92,8 +92,8 @@ XA = 'duration = "1s"\nsystem = { pattern = "two-phase-commit" }'
 PATIENT = 'system.options.vote_timeout="5s"'
 
 COMMITS_BEFORE_FAULT = [
-    ({"point": "transaction-manager.send.commit:pre"}, 0),
-    ({"point": "transaction-manager.send.commit:pre", "nth": 2}, 1),
+    ({"failpoint": "transaction-manager.send.commit:pre"}, 0),
+    ({"failpoint": "transaction-manager.send.commit:pre", "nth": 2}, 1),
     ({"event": "decided", "node": "transaction-manager"}, 0),
     ({"message": "commit"}, 1),
 ]
@@ -134,7 +134,7 @@ def test_node_continues_while_its_fault_waits_for_a_leader(simulate):
 
 
 def test_stall_holds_only_its_task(simulate):
-    fault = {"kind": "stall", "when": {"point": "transaction-manager.reply.transfer_ok:pre"}, "duration": "400ms"}
+    fault = {"kind": "stall", "when": {"failpoint": "transaction-manager.reply.transfer_ok:pre"}, "duration": "400ms"}
     script = with_script(transfer(1), transfer(2, "a2", "a3", at="300ms"))
     operations = simulate(XA, 1, [script, with_faults(fault)]).finished.recording.operations
     assert [row.value["amount"] for row in operations if row.type == "ok" and row.f == "transfer"] == [2, 1]

@@ -35,7 +35,7 @@ def test_every_kind_is_registered_and_documented(kind: str) -> None:
         ("clock", {"target": "n1"}, "`offset`, `drift`"),
         ("clock", {"target": "n1", "offset": "soon"}, "duration with a unit"),
         ("clock", {"target": "n1", "drift": -1.0}, "above -1"),
-        ("stall", {"when": {"event": "voted"}, "duration": "1s"}, "point"),
+        ("stall", {"when": {"event": "voted"}, "duration": "1s"}, "failpoint"),
         ("partition", {}, "either `groups` or a `shape`"),
         ("partition", {"groups": [["n1"]], "shape": "ring"}, "cannot be combined with `shape`"),
         ("partition", {"shape": "one-way"}, "`from`, `to`"),

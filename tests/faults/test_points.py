@@ -19,7 +19,7 @@ POINT = "voter.vote:pre"
 
 def crash_at(point: str, **keys: Any) -> dict[str, Any]:
     """Return the table of a crash at `point`. The keys `node` and `nth` go into its trigger."""
-    when = {"point": point} | {key: keys.pop(key) for key in ("node", "nth") if key in keys}
+    when = {"failpoint": point} | {key: keys.pop(key) for key in ("node", "nth") if key in keys}
     return {"kind": "crash", "when": when, **keys}
 
 
@@ -57,7 +57,7 @@ def test_passes_of_the_named_node_count_from_at(table: dict[str, Any]) -> None:
     ],
 )
 def test_target_is_resolved_when_the_trigger_fires(kind: str, target: Any, expected: list[str]) -> None:
-    run = FakeRun({"kind": kind, "target": target, "when": {"point": "acceptor.promise:pre"}})
+    run = FakeRun({"kind": kind, "target": target, "when": {"failpoint": "acceptor.promise:pre"}})
     run.emit("n5", "became_leader")
     for node in ("n3", "n4", "n5"):
         run.schedule.saw_point(node, "acceptor.promise:pre")
@@ -117,7 +117,7 @@ def test_advice_for_a_target_that_never_reaches_the_point_works() -> None:
 
 @pytest.mark.parametrize("kind", ["crash", "pause", "stall", "loss"])
 def test_count_repeats_any_kind(kind: str) -> None:
-    run = FakeRun({"kind": kind, "when": {"point": POINT, "nth": 2}, "count": 3, "duration": "500ms"})
+    run = FakeRun({"kind": kind, "when": {"failpoint": POINT, "nth": 2}, "count": 3, "duration": "500ms"})
     for second in range(1, 7):
         run.at(second).schedule.saw_point("n2", POINT)
     assert [second for second, phase in run.history() if phase == "applied"] == [2, 3, 4]
@@ -130,7 +130,7 @@ def test_every_repeats_the_fault_at_the_node_that_fired_the_trigger() -> None:
 
 
 def test_nodes_watch_a_point_only_while_a_trigger_waits_for_it() -> None:
-    run = FakeRun({"kind": "loss", "at": "1s", "until": {"point": "n2/voter.vote:pre"}})
+    run = FakeRun({"kind": "loss", "at": "1s", "until": {"failpoint": "n2/voter.vote:pre"}})
     assert not run.control.watches["n2"].points
     assert [node for node, watch in run.at(1).control.watches.items() if watch.points == [POINT]] == ["n2"]
     run.at(2).schedule.saw_point("n2", POINT)
@@ -139,7 +139,7 @@ def test_nodes_watch_a_point_only_while_a_trigger_waits_for_it() -> None:
 
 
 def test_stall_holds_one_task_per_count_and_only_on_its_target() -> None:
-    run = FakeRun({"kind": "stall", "target": ["n2", "n3"], "when": {"point": POINT}, "duration": "1s", "count": 2})
+    run = FakeRun({"kind": "stall", "target": ["n2", "n3"], "when": {"failpoint": POINT}, "duration": "1s", "count": 2})
     assert [run.schedule.saw_point(node, POINT) for node in ("n1", "n2", "n3", "n2")] == [0, 1, 1, 0]
     assert hits(run) == [["n2"], ["n3"]]
 
@@ -189,7 +189,7 @@ def test_final_restart_ignores_armed_points(simulate: Any) -> None:
         at = "200ms"
         [[faults]]
         kind = "crash"
-        when = { point = "n1/transaction-manager.starts:pre" }
+        when = { failpoint = "n1/transaction-manager.starts:pre" }
     """
     crashes = [row for row in simulate(text).finished.recording.events if (row.node, row.event) == ("n1", "killed")]
     assert len(crashes) == 1
@@ -209,14 +209,14 @@ def test_only_the_nodes_that_a_trigger_may_count_wait_and_only_while_it_watches(
 
 @pytest.mark.parametrize(("point", "watched"), [("voter.vote:pre", ["voter.vote:pre"]), ("*", [])])
 def test_process_watches_in_advance_unless_it_would_wait_at_every_point(point: str, watched: list[str]) -> None:
-    fault = {"kind": "loss", "at": "1s", "when": {"point": point}, "until": {"event": "voted"}}
+    fault = {"kind": "loss", "at": "1s", "when": {"failpoint": point}, "until": {"event": "voted"}}
     run = FakeRun(fault, {"kind": "loss", "at": "1s"}, is_real_time=True)
     assert run.control.watches["n1"] == WatchList(points=watched, events=["voted"])
     assert run.end().control.watches["n1"] == WatchList()
 
 
 def test_pass_is_recorded_before_its_fault_and_only_if_it_starts_one() -> None:
-    run = FakeRun({"kind": "pause", "when": {"point": "*", "nth": 2}, "count": 2, "duration": "1s"})
+    run = FakeRun({"kind": "pause", "when": {"failpoint": "*", "nth": 2}, "count": 2, "duration": "1s"})
     histories = []
     for _ in range(3):
         stall_s = run.schedule.saw_point("n1", "voter.vote:pre", record=lambda: histories.append(run.history()))
@@ -233,14 +233,14 @@ def test_node_stops_waiting_once_its_trigger_is_used_up() -> None:
 
 
 def test_task_stalls_for_the_longest_of_its_stalls() -> None:
-    run = FakeRun(*({"kind": "stall", "when": {"point": "*"}, "duration": length} for length in ("1s", "3s")))
+    run = FakeRun(*({"kind": "stall", "when": {"failpoint": "*"}, "duration": length} for length in ("1s", "3s")))
     assert run.schedule.saw_point("n1", "voter.send.vote:pre", "n2") == 3
     row = run.end().row("healed", "stall")
     assert (row.targets, row.touched) == (["n1"], 1)
 
 
 def test_fault_that_has_waited_for_its_target_has_missed_its_point() -> None:
-    run = FakeRun({"kind": "pause", "target": "leader", "when": {"point": "*"}, "count": 2})
+    run = FakeRun({"kind": "pause", "target": "leader", "when": {"failpoint": "*"}, "count": 2})
     for _ in range(2):
         run.schedule.saw_point("n1", "voter.vote:pre")
     run.emit("n2", "became_leader")
@@ -250,7 +250,7 @@ def test_fault_that_has_waited_for_its_target_has_missed_its_point() -> None:
 @pytest.mark.parametrize(("target", "size"), [("random", 1), ("majority", 3)])
 @pytest.mark.parametrize("node", ["n1", "n2", "n5"])
 def test_random_target_includes_the_node_at_the_point(target: str, size: int, node: str) -> None:
-    run = FakeRun({"kind": "pause", "target": target, "when": {"point": "*"}})
+    run = FakeRun({"kind": "pause", "target": target, "when": {"failpoint": "*"}})
     run.schedule.saw_point(node, "voter.vote:pre")
     [targets] = hits(run)
     assert node in targets

@@ -52,14 +52,14 @@ def test_clock_fault_counts_only_if_the_program_runs_with_its_offset(offset_s, p
     ],
 )
 def test_file_call_is_armed_once_per_node_and_repetition(keys, when, armed):
-    run = FakeRun({"kind": "crash", "when": when | {"point": UNLINK}} | keys, nodes=2)
+    run = FakeRun({"kind": "crash", "when": when | {"failpoint": UNLINK}} | keys, nodes=2)
     assert run.calls == [(0, "arm", node, UNLINK, nth) for node, nth in armed]
     assert [row.point for row in run.rows] == [f"{node}/{UNLINK}#{nth}" for node, nth in armed]
     assert "never reached" in run.end().row("never").why
 
 
 def test_crash_at_a_file_call_lasts_from_there_but_is_felt_since_the_call_was_held():
-    run = FakeRun(CRASH | {"when": {"point": UNLINK}, "duration": "2s"})
+    run = FakeRun(CRASH | {"when": {"failpoint": UNLINK}, "duration": "2s"})
     run.at(1).schedule.saw_file_point("n2", UNLINK, 1)
     run.at(3).schedule.saw_file_point("n1", UNLINK, 1)
     assert run.end().history() == [(0, "armed"), (3, "applied"), (5, "healed")]

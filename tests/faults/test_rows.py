@@ -28,7 +28,7 @@ def test_only_an_applied_crash_kills(kind, expected):
 
 @pytest.mark.parametrize(
     ("when", "trigger"),
-    [({"message": "vote"}, "vote"), ({"event": "voted"}, "voted"), ({"point": "*"}, ""), (None, "")],
+    [({"message": "vote"}, "vote"), ({"event": "voted"}, "voted"), ({"failpoint": "*"}, ""), (None, "")],
 )
 def test_applied_row_names_its_message_or_event(when, trigger):
     run = FakeRun({"kind": "pause", "target": "n1", "when": when})

@@ -114,7 +114,7 @@ def test_other_nodes_are_left_out_only_if_there_are_several(nodes, keys, ending)
 
 
 def test_crash_names_its_file_call_and_the_role_of_its_node():
-    crash = load_table("crash", when={"point": "unlink log:pre"})
+    crash = load_table("crash", when={"failpoint": "unlink log:pre"})
     names = NAMES._replace(roles={"n1": "leader"})
     assert crash.clause(Hit(targets=["n1"]), names) == 'n1 (leader) crashes just before "unlink log"'
 
@@ -148,7 +148,7 @@ def test_advice_for_a_fault_without_effect_names_the_key_that_narrows_it(keys):
         ({"message": "vote", "nth": 2, "from": "n1", "to": "n2"}, '"vote" message number 2 from n1 to n2'),
         ({"message": "COMMIT", "with_id": True}, '"COMMIT" message with the ID of a request'),
         ({"event": "voted", "node": "n1"}, 'event "voted" on n1'),
-        ({"point": "voter.vote:pre"}, 'point "voter.vote:pre"'),
+        ({"failpoint": "voter.vote:pre"}, 'failpoint "voter.vote:pre"'),
     ],
 )
 def test_trigger_that_never_fired_is_described_with_all_its_keys(when, wanted):
@@ -157,5 +157,5 @@ def test_trigger_that_never_fired_is_described_with_all_its_keys(when, wanted):
 
 
 def test_point_of_a_message_that_was_never_reached_suggests_that_message():
-    run = FakeRun({"kind": "pause", "when": {"point": "voter.send.vote:pre"}})
+    run = FakeRun({"kind": "pause", "when": {"failpoint": "voter.send.vote:pre"}})
     assert 'message = "vote"' in run.end().row("never").advice

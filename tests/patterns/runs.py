@@ -30,12 +30,12 @@ def with_script(*steps: Table) -> str:
 
 def crash_at(point: str, restart_after: str = "30ms") -> Table:
     """Return a fault that crashes a node when it reaches `point`."""
-    return {"kind": "crash", "when": {"point": point}, "restart_after": restart_after}
+    return {"kind": "crash", "when": {"failpoint": point}, "restart_after": restart_after}
 
 
 def stall_at(point: str, duration: str) -> Table:
     """Return a fault that blocks the task that reaches `point`."""
-    return {"kind": "stall", "when": {"point": point}, "duration": duration}
+    return {"kind": "stall", "when": {"failpoint": point}, "duration": duration}
 
 
 def transfer(amount: int, source: str = "a0", dest: str = "a1", at: str = "200ms", **fields: str) -> Table:

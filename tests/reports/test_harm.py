@@ -245,7 +245,7 @@ def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, a
 
 
 def test_the_first_screen_names_the_blamed_one_of_many_steps(judged):
-    builder = service("g-counter", is_stepwise=True).call(100, 5, f="add", value=1).call(2300, 5, value=0)
+    builder = service("g-counter", waits_for_recovery=True).call(100, 5, f="add", value=1).call(2300, 5, value=0)
     for number in range(1, 30):
         builder.fault(1000 * number, 1000 * number + 200, "pause", name=f"pause-{number}", targets=["n1"])
         builder.event(1000 * number + 500, "", "step_ended", "runner", fault=f"pause-{number}", has_recovered=True)
@@ -278,7 +278,7 @@ def test_a_pass_tells_of_latency_that_stays_high(judged, is_slow, sentence):
 
 
 def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(judged):
-    builder = service("echo", is_stepwise=True).call(100, 5, f="echo", value="a")
+    builder = service("echo", waits_for_recovery=True).call(100, 5, f="echo", value="a")
     for number in range(1, 11):
         builder.fault(1000 * number, 1000 * number + 200, "crash", name=f"crash-{number}", targets=list(NODES))
         builder.event(1000 * number + 500, "", "step_ended", "runner", fault=f"crash-{number}", has_recovered=True)

@@ -59,7 +59,7 @@ TWO_TRANSFERS = """workload.script = [
   { at = "100ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 10 } },
   { at = "600ms", node = "n1", f = "transfer", value = { from = "a2", to = "a3", amount = 7 } },
 ]"""
-AFTER_COMMIT = 'kind = "crash", target = "n1", when = { point = "transaction-manager.send.commit:post" }'
+AFTER_COMMIT = 'kind = "crash", target = "n1", when = { failpoint = "transaction-manager.send.commit:post" }'
 
 
 def test_the_first_of_two_incidents_is_told_and_totals_are_marked(proven):
@@ -117,7 +117,9 @@ def test_a_restart_in_the_instant_of_its_crash_is_drawn_between_the_steps_of_the
 
 
 def test_a_stall_that_outlasts_the_faults_ends_when_its_task_resumes(simulated):
-    stall = '{ kind = "stall", duration = "1s", when = { point = "resource-manager.rpc.worked:post", node = "n2" } }'
+    stall = (
+        '{ kind = "stall", duration = "1s", when = { failpoint = "resource-manager.rpc.worked:post", node = "n2" } }'
+    )
     summary = summary_of(simulated(experiment('pattern = "two-phase-commit"', stall, more=TWO_TRANSFERS)))
     start, end = (fact for fact in summary.facts if "stall" in fact.text)
     assert end.time_ns - start.time_ns == 1_000_000_000

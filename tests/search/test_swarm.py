@@ -299,7 +299,7 @@ def test_a_crash_waits_for_its_time_and_then_for_its_point():
 kind = "crash"
 target = "n2"
 at = "500ms"
-when = { point = "*", nth = 3 }
+when = { failpoint = "*", nth = 3 }
 restart_after = "100ms"
 """
     recording = run_in_simulation(plan_of(SeedJob(NO_FAULTS + crash_at_point, 1)), None).recording

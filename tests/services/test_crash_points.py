@@ -34,13 +34,18 @@ needs_filter = pytest.mark.skipif(not can_filter(), reason="this machine cannot 
 
 
 def crash(point="", keys="", target="n1"):
-    when = f', when.point = "{point}"' if point else ""
+    when = f', when.failpoint = "{point}"' if point else ""
     return f'{{ kind = "crash", target = "{target}", at = "600ms", restart_after = "50ms"{when}{keys} }}'
 
 
-def settings(*faults, stepwise=True):
-    keys = [f"faults=[{', '.join(faults)}]", f"stepwise={str(stepwise).lower()}", "grace=0s", "workload.timeout=5s"]
-    return [*keys, "duration=1s"] if stepwise else [*keys, "duration=3s", "workload.rate=100"]
+def settings(*faults, wait_for_recovery=True):
+    keys = [
+        f"faults=[{', '.join(faults)}]",
+        f"wait_for_recovery={str(wait_for_recovery).lower()}",
+        "grace=0s",
+        "workload.timeout=5s",
+    ]
+    return [*keys, "duration=1s"] if wait_for_recovery else [*keys, "duration=3s", "workload.rate=100"]
 
 
 def chaosctl(command, file, *overrides):
@@ -111,9 +116,11 @@ def test_a_point_that_cannot_work_is_refused(overrides, error):
 @needs_filter
 @pytest.mark.processes
 @pytest.mark.thorough
-@pytest.mark.parametrize("stepwise", [True, False])
-def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(stepwise):
-    overrides = settings(crash("truncate log:post", ", adaptive = true" * stepwise), stepwise=stepwise)
+@pytest.mark.parametrize("wait_for_recovery", [True, False])
+def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(wait_for_recovery):
+    overrides = settings(
+        crash("truncate log:post", ", adaptive = true" * wait_for_recovery), wait_for_recovery=wait_for_recovery
+    )
     exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
     assert exit_code == 1
     assert "are lost" in screen
@@ -129,7 +136,7 @@ def test_a_point_that_never_comes_is_no_pass():
     overrides = [*settings(crash("unlink log:pre")), "recovery_timeout=500ms"]
     exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
     assert exit_code == 4
-    assert "its point was never reached" in screen
+    assert "its failpoint was never reached" in screen
 
 
 @needs_filter

@@ -165,7 +165,7 @@ def _is_excused_from_effect(recording: Recording, history: _FaultHistory) -> boo
         return False
     if history.fault.selected_port():  # The user expects traffic there, and may have named the wrong port.
         return False
-    if recording.info.setup.is_stepwise and history.last_row.met_no_traffic:
+    if recording.info.setup.waits_for_recovery and history.last_row.met_no_traffic:
         # A stepwise run tries its faults one at a time, and its report lists a fault without traffic as not tried.
         # That is enough, unless the user aimed the fault at a certain message and so expects that message to be sent.
         return not history.fault.targets_certain_messages(history.first_row)

@@ -93,7 +93,7 @@ def first_stale_read(recording: Recording) -> Miss | None:
             losing_faults += loss.candidates
     for write, read in _stale_reads(recording):
         # A stepwise run waits for a recovery after each step, so only the step of the read can have made it stale.
-        since_ns = read.call.invoked.time if recording.info.setup.is_stepwise else write.call.ended_ns
+        since_ns = read.call.invoked.time if recording.info.setup.waits_for_recovery else write.call.ended_ns
         candidates = _candidates(recording, since_ns, read.call)
         if not any(fault in losing_faults for fault in candidates):
             return Miss(write.call, read.call, candidates)

@@ -195,7 +195,7 @@ def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
 
 def _startup_advice(recording: Recording, fault_ns: int) -> str:
     """Advise how to let the system become steady before the first fault."""
-    if recording.info.setup.is_stepwise:
+    if recording.info.setup.waits_for_recovery:
         # chaosctl may have chosen the faults itself, so the experiment may have no `at` that the user could raise.
         return f"Reduce {load_key(recording)}, or let `ready` succeed only when the node can serve requests."
     # Double the time before the fault, wait at least for the first success, and add a second for the window.

@@ -44,7 +44,7 @@ class TrialExperiment(ApplicationExperiment):
     """The trials, which run one after the other."""
 
     faults: ClassVar[list[FaultTable]] = []  # type: ignore[misc]  # Each trial injects its own.
-    stepwise: ClassVar[bool] = True  # type: ignore[misc]  # Each trial waits for the recovery.
+    wait_for_recovery: ClassVar[bool] = True  # type: ignore[misc]  # Each trial waits for the recovery.
     grace: ClassVar[float | None] = 0.0  # type: ignore[misc]  # So the last one needs no further wait.
     duration: ClassVar[float] = 30.0  # type: ignore[misc]  # Only the progress display reads this guess.
 

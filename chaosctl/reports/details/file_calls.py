@@ -56,7 +56,7 @@ def _step_to_explain(run: StoredRun) -> Sequence[FaultPeriod]:
     """
     recording = run.recording
     if blamed := blame_of(run).causes:
-        return step_of(recording, blamed[0]) if recording.info.setup.is_stepwise else blamed[:1]
+        return step_of(recording, blamed[0]) if recording.info.setup.waits_for_recovery else blamed[:1]
     first_by_points: dict[frozenset[str], Sequence[FaultPeriod]] = {}
     for step in recorded_steps(recording):
         if points := frozenset(fault.row.fault.file_point for fault in step.faults if fault.row.point):

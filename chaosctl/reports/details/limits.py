@@ -221,7 +221,7 @@ def _sync_error_notes(recording: Recording) -> Iterator[str]:
         if is_during_error and set(error.row.targets) & set(cut.row.targets):
             return
 
-    when = " and `at`" if recording.info.setup.is_stepwise else ", before that fault ends"
+    when = " and `at`" if recording.info.setup.waits_for_recovery else ", before that fault ends"
     yield (
         f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed fsync was ignored. "
         f'Add a crash with disk = "{POWER_CUT}" and the same `target`{when}.'

@@ -232,7 +232,7 @@ def problem_lines(run: StoredRun) -> list[str]:
     for fault in run.recording.faults:
         if fault.phase == "never":
             lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
-        elif fault.phase == "healed" and not fault.touched and not run.recording.info.setup.is_stepwise:
+        elif fault.phase == "healed" and not fault.touched and not run.recording.info.setup.waits_for_recovery:
             # A stepwise run has its own list of faults that were not tried.
             lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     by_node = run.metadata.get("problems") or {}

@@ -98,7 +98,7 @@ def _fault_tracks(run: StoredRun, fault_timeline: FaultTimeline | None, scale: S
     for fault in drawn:
         by_kind[fault.row.kind].append(_fault_episode(recording, fault, is_blamed=fault in blamed))
 
-    if fault_timeline and recording.info.setup.is_stepwise and len(fault_timeline.shown) > 2:
+    if fault_timeline and recording.info.setup.waits_for_recovery and len(fault_timeline.shown) > 2:
         bars = []
         for step in fault_timeline.shown:
             end_ns = max(fault.end_ns for fault in step.faults)

@@ -149,7 +149,7 @@ def ineffective_faults(recording: Recording) -> dict[str, str]:
     fault between nodes that had no traffic, and a fault that chaosctl drew at random.
     """
     info = recording.info
-    if not info.setup.is_stepwise:
+    if not info.setup.waits_for_recovery:
         return {}
     reasons = {}
     for row in recording.faults:

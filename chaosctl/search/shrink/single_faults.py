@@ -55,7 +55,7 @@ def _start_keys(fault: Fault, period: FaultPeriod) -> dict[str, Any]:
     when = fault.when.model_copy(update={"nth": 1, "probability": 1.0})
     if row.point:
         node, _, point = row.point.partition("/")
-        when = when.model_copy(update={"point": point, "node": node})
+        when = when.model_copy(update={"failpoint": point, "node": node})
     if row.stall_ns:
         keys |= {"duration": _exactly(row.stall_ns), "target": None}
     return keys | {"when": when, "at": _exactly(max(0, period.start_ns - 1))}

@@ -142,12 +142,12 @@ def _draw_start(fault: FaultTable, experiment: Experiment, start_times: _StartTi
 
     `EVERY_POINT` matches any point. With `nth=7`, the fault hits at the seventh point that the node passes after `at`.
     """
-    if fault.when is not None and fault.when.point != EVERY_POINT:
+    if fault.when is not None and fault.when.failpoint != EVERY_POINT:
         return {}
     changes: FieldChanges = {"at": start_times.draw()}
     can_crash_at_point = isinstance(fault, Crash) and subject_of(experiment).has_points
     if fault.when is not None or (can_crash_at_point and random.random() < P_CRASH_AT_POINT):
-        changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
+        changes["when"] = When(failpoint=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
     return changes
 
 

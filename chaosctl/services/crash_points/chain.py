@@ -83,7 +83,7 @@ class CrashChain(NamedTuple):
         if crash.is_clean_stop:
             return Crash(name=f"stop-{label}", signal="TERM").model_copy(update=keys)
         if crash.point:
-            keys["when"] = When(point=crash.point, nth=crash.nth)
+            keys["when"] = When(failpoint=crash.point, nth=crash.nth)
         if crash.sole_copy:
             keys["sole_copy"] = True
         if self.is_power_cut:

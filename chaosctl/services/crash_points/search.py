@@ -120,7 +120,7 @@ class PointSearch:
                 CrashChain(last, crashes=(ANY_MOMENT, CLEAN_STOP)),
             ]
         # A crash whose point never comes watches the nodes under the load alone.
-        under_load = CrashChain(chains[-1].target, crashes=(PlannedCrash(NEVER.point or "", NEVER.nth),))
+        under_load = CrashChain(chains[-1].target, crashes=(PlannedCrash(NEVER.failpoint or "", NEVER.nth),))
         return [under_load, *chains]
 
     def next_run(self) -> dict[CrashCase, CrashChain]:

@@ -149,7 +149,7 @@ class PointStep:
             return bool(planned.occurrence_count) or self._members.has_lost_node
 
         timeout_ns = POINT_WAIT_NS if crash.adaptive else self.recovery.timeout_ns
-        self._journal.activity.wait_for(f'the point "{crash.file_point}"', timeout_ns)
+        self._journal.activity.wait_for(f'the failpoint "{crash.file_point}"', timeout_ns)
         if is_restarting:
             await self._clock.wait_while(lambda: self._members.is_any_starting() and not is_over())
         if not crash.file_point.startswith(RECOVERY):  # A point of the recovery has come by now, or never will.

@@ -98,7 +98,7 @@ class StepFitter:
         """Return the fault, or a plain crash in place of an adaptive power cut that cannot lose any data."""
         if not isinstance(fault, Crash) or fault.disk != POWER_CUT:
             return fault
-        if not fault.adaptive and fault.when and fault.when.point:  # It waits until the program uses {data}.
+        if not fault.adaptive and fault.when and fault.when.failpoint:  # It waits until the program uses {data}.
             return fault
         folders = map(self._members.data_directory, self._members.names)
         if self._why_no_power_cut:

@@ -1,4 +1,4 @@
-"""Divides the faults of a `stepwise` experiment into its steps.
+"""Divides the faults of a experiment with `wait_for_recovery` into its steps.
 
 Most steps are one fault. But many bugs need a crash at a dangerous moment, which is too short to hit by chance. So a
 crash forms a *pair* with the fault before it, if both have the same `at` and that fault creates such a moment:
@@ -41,7 +41,7 @@ from chaosctl.faults.node_faults import Crash, Disk, Operator
 from chaosctl.faults.partition import Partition
 from chaosctl.node.file_points import describe_point
 
-NEVER = When(point="write *:pre", nth=10**9)
+NEVER = When(failpoint="write *:pre", nth=10**9)
 """A point that never comes. Its step only makes clients write, until the wait for the point times out."""
 
 

@@ -154,7 +154,7 @@ def test_variables_are_known_before_the_messages_of_their_step(simulate, point):
             await self.send("n2", Tell(number=self.number, padding="x" * 300_000))
     """
     write_toy(members)
-    faults = [{"kind": "crash", "target": "n1", "when": {"point": point}, "restart_after": "50ms"}] if point else []
+    faults = [{"kind": "crash", "target": "n1", "when": {"failpoint": point}, "restart_after": "50ms"}] if point else []
 
     result = run({"faults": faults, "workload.timeout": "5s"}, simulate=simulate, results="results")
 

@@ -58,7 +58,7 @@ STORE = experiment_with("single")
 BANK = experiment_with("two-phase-commit")
 RAFT = experiment_with("raft")
 WORKERS = experiment_with("leader-workers")
-FIRST_DECISION = {"when": {"point": "transaction-manager.decision:pre"}, "restart_after": "50ms"}
+FIRST_DECISION = {"when": {"failpoint": "transaction-manager.decision:pre"}, "restart_after": "50ms"}
 CRASH = {"kind": "crash", "target": "n1"}
 SHORT_ELECTION_TIMEOUTS = ("system.options.election_timeout_min=20ms", "system.options.election_timeout_max=25ms")
 ACCEPTS_CONFLICTS = 'expect.thresholds=["lost-writes <= 100"]'
@@ -181,7 +181,7 @@ def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate)
 
 @pytest.mark.thorough
 def test_a_participant_that_waits_for_ever_is_not_offered_more_time(simulate):
-    faults = with_faults(CRASH | {"when": {"point": "transaction-manager.decision:pre#9"}, "restart_after": "50ms"})
+    faults = with_faults(CRASH | {"when": {"failpoint": "transaction-manager.decision:pre#9"}, "restart_after": "50ms"})
     checks = simulate(
         BANK, seed=1, overrides=["system.broken=no-retry", "system.options.accounts=2", faults]
     ).finished.verdict.checks

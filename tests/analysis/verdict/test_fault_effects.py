@@ -19,7 +19,7 @@ def reasons(run):
 
 
 @pytest.mark.parametrize(
-    ("subject_kind", "is_stepwise", "fault", "reason"),
+    ("subject_kind", "waits_for_recovery", "fault", "reason"),
     [
         ("pattern", False, CUT, NO_EFFECT),
         ("node", False, CUT, None),  # Its nodes may need no messages.
@@ -34,8 +34,10 @@ def reasons(run):
         ("service", True, FULL_DISK, "saw no write"),
     ],
 )
-def test_each_fault_needs_an_effect_of_its_own(subject_kind, is_stepwise, fault, reason):
-    run = RecordingBuilder(subject_kind=subject_kind, is_stepwise=is_stepwise).fault(10, 20, name="effective")
+def test_each_fault_needs_an_effect_of_its_own(subject_kind, waits_for_recovery, fault, reason):
+    run = RecordingBuilder(subject_kind=subject_kind, waits_for_recovery=waits_for_recovery).fault(
+        10, 20, name="effective"
+    )
     assert_says(reasons(run.fault(30, 40, touched=0, **fault)), reason)
     assert reasons(run.fault(50, 60, **fault)) == []
 

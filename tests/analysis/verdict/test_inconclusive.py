@@ -88,7 +88,7 @@ def test_a_stopped_run_is_not_blamed_for_what_it_left_untested():
     ("info", "touched", "outcomes", "expected"),
     [
         ({}, 1, ["ok", ERROR], []),
-        ({"is_stepwise": True}, 1, ["ok", ERROR], ["unsteady"]),
+        ({"waits_for_recovery": True}, 1, ["ok", ERROR], ["unsteady"]),
         ({}, 0, ["ok"], ["idle-seed"]),
         ({}, 1, [ERROR], ["idle-seed"]),
         ({"has_clients": False}, 1, [], []),

@@ -12,7 +12,9 @@ from tests.analysis.verdict.runner_events import NS, step_ended
 
 
 def told(story):
-    run = RecordingBuilder(workload="key-value", is_stepwise="|" in story, load_end_ns=20_000 * MS, end_ns=22_000 * MS)
+    run = RecordingBuilder(
+        workload="key-value", waits_for_recovery="|" in story, load_end_ns=20_000 * MS, end_ns=22_000 * MS
+    )
     run.call("write", 0, 1, value=[0, 6], result=[0, 6])
     for second, word in enumerate(story.split()):
         at_ms = 1000 * second + 10

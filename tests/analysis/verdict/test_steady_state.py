@@ -70,7 +70,7 @@ def test_waiting_is_advised_only_for_failures_that_a_start_up_can_explain(fault_
 
 
 def test_a_stepwise_run_has_no_time_of_a_fault_to_raise():
-    assert_says(reasons(started(is_stepwise=True).calls(1, ERROR)), "let `ready` succeed")
+    assert_says(reasons(started(waits_for_recovery=True).calls(1, ERROR)), "let `ready` succeed")
 
 
 @pytest.mark.parametrize(

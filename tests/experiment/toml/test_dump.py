@@ -27,7 +27,7 @@ TRIGGERS = st.sampled_from(
     [
         {"message": "append_entries", "from": "leader", "nth": 3},
         {"event": "became_leader", "probability": 0.25},
-        {"point": "n1/voter.vote:pre#1"},
+        {"failpoint": "n1/voter.vote:pre#1"},
     ]
 )
 TARGETS = st.sampled_from(["leader", "n1", ["n1", "random"]])

@@ -4,7 +4,7 @@ import pytest
 
 pytestmark = pytest.mark.thorough
 
-CRASH_BEFORE_DECISION = 'faults[0].when.point="n1/transaction-manager.decision:pre"'
+CRASH_BEFORE_DECISION = 'faults[0].when.failpoint="n1/transaction-manager.decision:pre"'
 """Moves the first fault to just before the manager logs its decision."""
 
 

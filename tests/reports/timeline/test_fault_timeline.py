@@ -26,7 +26,7 @@ def failure(name, **check):
 
 def plan(*, recovers=True):
     """Return five steps, of which the third is a pair and the last a repetition. Half of all reads in the pair fail."""
-    run = RunBuilder(is_stepwise=True, **SERVICE)
+    run = RunBuilder(waits_for_recovery=True, **SERVICE)
     run.fault(1000, 1500, "pause", name="pause-n1", targets=["n1"])
     run.fault(2000, 2500, "pause", name=HOSTILE_TEXT, targets=["n2"])
     run.fault(3000, 4500, "partition", name="isolate", groups=[["n1"], ["n2", "n3"]])

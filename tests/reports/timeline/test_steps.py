@@ -13,7 +13,11 @@ from tests.analysis.metrics.run_builder import RunBuilder
     ("later_read", "afterwards"), [("ok", "recovered within 0.5 s"), ("info:crash", "existing data stayed unreadable")]
 )
 def test_service_has_not_recovered_if_an_old_key_is_never_read_again(later_read, afterwards):
-    run = RunBuilder(subject_kind="service", is_stepwise=True).fault(1000, 1500, "pause").fault(3000, 3500, "crash")
+    run = (
+        RunBuilder(subject_kind="service", waits_for_recovery=True)
+        .fault(1000, 1500, "pause")
+        .fault(3000, 3500, "crash")
+    )
     run.event(2000, "", "step_ended", "runner", fault="pause", has_recovered=True)
     run.event(4000, "", "step_ended", "runner", fault="crash", has_recovered=True)
 

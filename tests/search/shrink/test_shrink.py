@@ -52,7 +52,7 @@ to = "resource-manager"
 [[faults]]
 name = "guilty"
 kind = "crash"
-when = { point = "n1/transaction-manager.send.commit:post", nth = 13 }  # The first commit message of a transfer.
+when = { failpoint = "n1/transaction-manager.send.commit:post", nth = 13 }  # The first commit message of a transfer.
 restart_after = "600ms"
 [[faults]]
 name = "cut"

@@ -26,7 +26,7 @@ def write_followers(folder, rule, comparison='same = ["me", "cluster.head"]'):
         duration = "1500ms"
         grace = "0s"
         recovery_timeout = "{3 if rule == "forgets" else 60}s"
-        stepwise = true
+        wait_for_recovery = true
         faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "100ms" }}]
         system.service.start = ["python3", "node.py", "{{listen:8080}}", "{{name}}", "{{data}}", "{rule}"]
         system.service.ready = "http://{{listen:8080}}/health"

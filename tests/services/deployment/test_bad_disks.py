@@ -72,7 +72,7 @@ def error(mode, duration="800ms"):
     ],
 )
 def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
-    assert outcome(plan(behaviour, error("full"), nodes=1, keys="stepwise = true")).startswith(expected)
+    assert outcome(plan(behaviour, error("full"), nodes=1, keys="wait_for_recovery = true")).startswith(expected)
 
 
 @pytest.mark.thorough
@@ -80,7 +80,7 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
 @needs_filter
 @pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
-    ("behaviour", "expected", "is_stepwise"),
+    ("behaviour", "expected", "waits_for_recovery"),
     [
         ("retries", "fail: durability", False),
         ("ignores", "fail: durability", False),
@@ -89,9 +89,13 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
         ("refuses", "pass", True),
     ],
 )
-def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, is_stepwise):
-    cut = damage("lose-unsynced", '"n1"', at="500ms" if is_stepwise else "1200ms")
-    text = outcome(plan(behaviour, error("fsync-error"), cut, nodes=1, keys=f"stepwise = {json.dumps(is_stepwise)}"))
+def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, waits_for_recovery):
+    cut = damage("lose-unsynced", '"n1"', at="500ms" if waits_for_recovery else "1200ms")
+    text = outcome(
+        plan(
+            behaviour, error("fsync-error"), cut, nodes=1, keys=f"wait_for_recovery = {json.dumps(waits_for_recovery)}"
+        )
+    )
     assert text.startswith(expected)
     assert "Not tried" not in text
 
@@ -136,7 +140,7 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
     ],
 )
 def test_only_a_damaged_node_may_stay_down_and_none_may_be_wrong(how, behaviour, verdict, words):
-    text = outcome(plan(behaviour, damage(how), keys="stepwise = true"))
+    text = outcome(plan(behaviour, damage(how), keys="wait_for_recovery = true"))
     assert text.startswith(verdict)
     assert words in text
 
@@ -198,7 +202,7 @@ def test_a_minority_may_be_damaged_again_and_again():
 )
 def test_etcd_survives_a_bad_disk_at_its_leader(fault):
     Path("etcd.toml").write_text(f"""
-        stepwise = true
+        wait_for_recovery = true
         duration = "3s"
         workload.rate = 30
         system.service.kind = "etcd"

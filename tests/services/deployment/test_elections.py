@@ -84,7 +84,7 @@ def test_a_library_with_a_single_address_gets_packets():
 
 
 def test_only_a_stepwise_run_can_wait_for_a_failover():
-    with pytest.raises(BadInput, match="stepwise = true"):
+    with pytest.raises(BadInput, match="wait_for_recovery = true"):
         plan('faults=[{ kind = "crash", target = "leader", at = "1s", until = "failover" }]')
 
 
@@ -93,7 +93,7 @@ def test_only_a_stepwise_run_can_wait_for_a_failover():
 @pytest.mark.parametrize("end", ['restart_after = "100ms"', 'until = "failover"'])
 def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
     crash = f'faults=[{{ kind = "crash", target = "leader", at = "100ms", {end} }}]'
-    result = run_lock_holders(crash, "duration=1500ms", f"stepwise={json.dumps('until' in end)}")
+    result = run_lock_holders(crash, "duration=1500ms", f"wait_for_recovery={json.dumps('until' in end)}")
     assert {check.result for check in result.verdict.checks.values()} == {"pass"}
     failover = result.metrics.find("failover-time")
     assert failover.value >= 2

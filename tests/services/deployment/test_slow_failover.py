@@ -34,7 +34,7 @@ operations.write = {{ put = "/{{key}}", body = "{{value}}", refused = [503] }}
 """)
     whole = load_plan(Path("pair.toml"), seed=1, overrides=overrides, simulate=False)
     faults = [as_written(each) | {"at": STARTS[each.name]} for each in whole.experiment.faults if each.name in STARTS]
-    plan = whole.with_override(f"faults={toml_text(faults)}", "stepwise=true", "duration=8s", "grace=0s")
+    plan = whole.with_override(f"faults={toml_text(faults)}", "wait_for_recovery=true", "duration=8s", "grace=0s")
     finished = run_one(plan, Path("results"), simulate=False)
     assert ends_as(finished.verdict, "pass"), finished.verdict.why
     return finished

@@ -14,7 +14,7 @@ from tests.conftest import skip_at_end
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "standby"
 
-WITHOUT_FAULTS = ("faults=[]", "stepwise=false", "duration=2s", "grace=0s", "expect.thresholds=[]")
+WITHOUT_FAULTS = ("faults=[]", "wait_for_recovery=false", "duration=2s", "grace=0s", "expect.thresholds=[]")
 PATIENT_CLIENTS = ("workload.rate=20", "workload.timeout=10s")
 
 pytestmark = pytest.mark.processes
@@ -61,7 +61,7 @@ def test_the_report_names_refused_if_the_file_lacks_it(tmp_path, patient_pair):
 def test_the_last_writes_before_a_crash_reach_the_primary(tmp_path, patient_pair):
     """If the standby's refusals ended them, the crash would come before any was acknowledged, and could lose none."""
     crash = 'faults=[{ kind = "crash", target = "n2", at = "1s", restart_after = "100ms" }]'
-    recording = run("asynchronous", tmp_path, *patient_pair, "stepwise=true", crash).recording
+    recording = run("asynchronous", tmp_path, *patient_pair, "wait_for_recovery=true", crash).recording
     crash_ns = next(row.time for row in recording.faults if row.is_crash_start)
     last_writes = [call for call in calls_of(recording, "write") if call.invoked.probe and call.due_ns < crash_ns][-4:]
     assert {call.invoked.node for call in last_writes} == {"n1", "n2"}

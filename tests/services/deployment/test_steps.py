@@ -55,7 +55,7 @@ def run_steps(keys, bug, names, *overrides):
         for number, name in enumerate(names)
         for fault in steps[name].faults
     ]
-    settings = ("stepwise=true", "generated.drawn_faults=true", "duration=1.1s", "grace=0s")
+    settings = ("wait_for_recovery=true", "generated.drawn_faults=true", "duration=1.1s", "grace=0s")
     return run(keys, bug, f"faults={toml_text(faults)}", *settings, *overrides)
 
 
@@ -269,9 +269,9 @@ def test_the_plan_fits_the_cluster_and_its_promises(keys, override, present, abs
     assert not absent & names
 
 
-@pytest.mark.parametrize(("stepwise", "hooks_writes"), [(True, False), (False, True)])
-def test_a_hold_before_a_crash_does_not_slow_every_write(stepwise, hooks_writes):
-    experiment = plan(STORE, "none").experiment.model_copy(update={"stepwise": stepwise})
+@pytest.mark.parametrize(("wait_for_recovery", "hooks_writes"), [(True, False), (False, True)])
+def test_a_hold_before_a_crash_does_not_slow_every_write(wait_for_recovery, hooks_writes):
+    experiment = plan(STORE, "none").experiment.model_copy(update={"wait_for_recovery": wait_for_recovery})
     assert experiment.has_lasting_disk_fault == hooks_writes
 
 

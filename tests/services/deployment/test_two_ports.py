@@ -71,7 +71,7 @@ def test_heartbeats_pass_while_replication_is_cut(kind):
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_a_port_without_traffic_between_nodes_is_no_pass():
-    verdict = run(f"{ISOLATE}, port = 80", "stepwise=true").verdict
+    verdict = run(f"{ISOLATE}, port = 80", "wait_for_recovery=true").verdict
     assert verdict.verdict == "unknown"
     assert "reach each other at port 80" in " ".join([verdict.why, *verdict.reasons])
 
@@ -81,7 +81,7 @@ def test_a_port_without_traffic_between_nodes_is_no_pass():
     [
         (f"{ISOLATE}, port = 7002", [], "no service has the port 7002"),
         (f"{ISOLATE}, port = 7001", ["system.service.network=packets"], 'only with network = "streams"'),
-        (f'{ISOLATE}, port = 7001, until = "failover"', ["stepwise=true"], "need not cause"),
+        (f'{ISOLATE}, port = 7001, until = "failover"', ["wait_for_recovery=true"], "need not cause"),
         ('kind = "loss", port = 7001', [], "Use a partition, a delay or a reset"),
         ('kind = "delay", port = 80, message = "add"', [], "selects whole connections"),
     ],

@@ -94,6 +94,6 @@ def test_a_durable_majority_restarts_during_a_partition(tmp_path, override, cras
 def test_a_lock_is_released_after_a_crash_behind_held_messages(tmp_path):
     hold = '{ kind = "delay", from = "n1", to = "n2", at = "500ms", duration = "100ms" }'
     crash = '{ kind = "crash", target = "n1", at = "500ms", duration = "100ms" }'
-    settings = ("system.nodes=2", "stepwise=true", "duration=700ms", "grace=0s", "workload.rate=30")
+    settings = ("system.nodes=2", "wait_for_recovery=true", "duration=700ms", "grace=0s", "workload.rate=30")
     recording = run_service(tmp_path, "lock", "none", f"faults=[{hold}, {crash}]", *settings).recording
     assert [row.recovery.split()[0] for row in step_rows(recording)] == ["recovered"]

@@ -72,7 +72,7 @@ def drawn_faults(text, *overrides):
 )
 def test_steps_fill_the_time_and_load_from_a_saved_file(text, overrides):
     for experiment in drawn_experiments(text, *overrides, seeds=range(2)):
-        assert experiment.stepwise
+        assert experiment.wait_for_recovery
         assert experiment.duration >= LIMIT_S - 0.1
         assert load(dump(experiment), catalogue()).faults == experiment.faults
         assert not [each for each in experiment.faults if isinstance(each, Disk) and each.mode != "slow"]

@@ -206,7 +206,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service_file(top_level='expect.promise = "eventaul"'), 'Did you mean "eventual"?'),
         (service_file(top_level='expect.promise = "at-least-once"'), "does not fit these operations"),
         (
-            service_file(top_level='stepwise = true\nfaults = [{ kind = "reset" }]'),
+            service_file(top_level='wait_for_recovery = true\nfaults = [{ kind = "reset" }]'),
             "needs `at` or `when`, a `duration`",
         ),
     ],

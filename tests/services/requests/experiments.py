@@ -15,7 +15,7 @@ SHOP = with_program(
     "planted_application.py",
     """name = "planted"
 duration = "3s"
-stepwise = true
+wait_for_recovery = true
 grace = "0s"
 settle = "1s"
 faults = [{ kind = "reset", from = "bank", to = "worker", at = "1s", duration = "2s" }]

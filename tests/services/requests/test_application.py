@@ -23,7 +23,7 @@ CONSUMER = with_program(
     "planted_consumer.py",
     """name = "consumer"
 duration = "6s"
-stepwise = true
+wait_for_recovery = true
 faults = [
     { kind = "crash", target = "db", at = "2s", duration = "2s" },
     { kind = "crash", target = "broker", at = "5s", duration = "200ms" },
@@ -46,7 +46,7 @@ PAYMENT_API = with_program(
     "planted_cache.py",
     """name = "login"
 duration = "4s"
-stepwise = true
+wait_for_recovery = true
 grace = "0s"
 settle = "1s"
 faults = [{ kind = "crash", target = "all", at = "2s", duration = "200ms" }]
@@ -70,7 +70,7 @@ CACHE_API = with_program(
     "planted_cache.py",
     """name = "login"
 duration = "4s"
-stepwise = true
+wait_for_recovery = true
 grace = "0s"
 settle = "1s"
 faults = [{ kind = "crash", target = "all", at = "2s", duration = "200ms" }]
@@ -187,7 +187,7 @@ ETCD_API = with_program(
     "planted_etcd_api.py",
     """name = "etcd-api"
 duration = "3s"
-stepwise = true
+wait_for_recovery = true
 grace = "0s"
 faults = [{ kind = "crash", target = "db", at = "1s", duration = "1s" }]
 workload = { rate = 5, timeout = "10s" }
@@ -312,12 +312,16 @@ def test_the_lost_orders_are_counted(run, tmp_path):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("stepwise", ["true", "false"])
-def test_a_worker_that_only_our_restart_repairs_is_stuck(run, stepwise):
-    later_crash = '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }' if stepwise == "true" else ""
+@pytest.mark.parametrize("wait_for_recovery", ["true", "false"])
+def test_a_worker_that_only_our_restart_repairs_is_stuck(run, wait_for_recovery):
+    later_crash = (
+        '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }' if wait_for_recovery == "true" else ""
+    )
     faults = f"faults=[{LOST_REQUESTS}, {later_crash}]"
 
-    result = run(SHOP, "system.environment.BUG=stuck", faults, f"stepwise={stepwise}", "recovery_timeout=10s")
+    result = run(
+        SHOP, "system.environment.BUG=stuck", faults, f"wait_for_recovery={wait_for_recovery}", "recovery_timeout=10s"
+    )
 
     assert "stuck until restarted" in result.verdict.checks["progress"].why
     assert fails_given_time("progress", result.recording)
@@ -327,7 +331,7 @@ def test_a_worker_that_only_our_restart_repairs_is_stuck(run, stepwise):
 
 @pytest.mark.conformance
 def test_work_that_a_restart_does_not_bring_is_only_suspected(run):
-    overrides = ('expect.pending.backlog={ command = ["echo", "1"] }', "stepwise=false", "recovery_timeout=2s")
+    overrides = ('expect.pending.backlog={ command = ["echo", "1"] }', "wait_for_recovery=false", "recovery_timeout=2s")
     verdict = run(SHOP, "system.environment.BUG=drops", f"faults=[{LOST_REQUESTS}]", *overrides).verdict
     assert verdict.verdict == "unknown"
     assert "even after a restart. Set expect.deadline" in verdict.why

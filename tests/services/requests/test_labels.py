@@ -19,7 +19,7 @@ from tests.services.requests.labelled_run import Run
 pytestmark = [pytest.mark.processes, pytest.mark.xdist_group("labels")]
 
 
-AIMED_FAULTS = """stepwise = true
+AIMED_FAULTS = """wait_for_recovery = true
 faults = [
     { name = "request", kind = "reset", when = { from = "clients", message = "order" } },
     { name = "answer", kind = "reset", when = { to = "clients", message = "order_ok", with_id = true } },

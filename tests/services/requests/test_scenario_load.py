@@ -43,7 +43,7 @@ for path, status in (("/orders/ID", 200), ("/orders/ID/pay", 200), ("/taken", 40
 
 SHOP = """name = "shop"
 duration = "4s"
-stepwise = true
+wait_for_recovery = true
 grace = "0s"
 recovery_timeout = "8s"
 faults = [{ kind = "crash", target = "api", at = "2s", duration = "2s" }]
@@ -86,7 +86,7 @@ def test_a_scenario_that_keeps_failing_after_a_fault_is_no_recovery(run, status)
 
 
 def test_the_default_rate_fits_a_slow_application_and_an_overload_is_unknown(run):
-    slow = ('system.environment.SLEEP="0.2"', "faults=[]", "stepwise=false", 'workload.timeout="2s"')
+    slow = ('system.environment.SLEEP="0.2"', "faults=[]", "wait_for_recovery=false", 'workload.timeout="2s"')
     (chosen,) = events_of(run(*slow).recording, RateChosen)
     assert chosen.rate < 1
 
@@ -169,5 +169,5 @@ for method in ("HEAD", "POST"):
 
 def test_a_scenario_keeps_its_connection_after_a_head_request(run, tmp_path):
     (tmp_path / "scenario.py").write_text(HEAD_THEN_POST)
-    finished = run("faults=[]", "stepwise=false", "workload.rate=2")
+    finished = run("faults=[]", "wait_for_recovery=false", "workload.rate=2")
     assert "POST /" in {call.invoked.f for call in workload_calls(finished.recording)}

@@ -15,7 +15,7 @@ EXPERIMENT = """name = "status"
 duration = "1s"
 grace = "0s"
 settle = "100ms"
-stepwise = true
+wait_for_recovery = true
 workload = { rate = 2, timeout = "30s" }  # Even a slow machine stays below MAX_FOLLOWED_IDS open requests.
 system.environment = { BANK_PORT = "{bank:80|port}", MAIL_PORT = "{mail:25|port}" }
 expect.effects.order.command = ["cat", "orders"]

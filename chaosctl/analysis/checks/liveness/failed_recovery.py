@@ -189,7 +189,7 @@ def _outage_text(recording: Recording, outage: NotRecovered, worst: UnavailableO
 
     # A stepwise run applies one fault at a time and waits for the recovery after each, so we can name the cause.
     earlier_faults = [fault.row for fault in Phases.of(recording).faults if fault.start_ns < outage.until_ns]
-    if recording.info.setup.is_stepwise and earlier_faults:
+    if recording.info.setup.waits_for_recovery and earlier_faults:
         text += f" after {earlier_faults[-1].name}"
 
     waited_s = (outage.until_ns - outage.since_ns) / NS_PER_S

@@ -15,7 +15,7 @@ lost, late, doubled or out of order, and a node comes back from a crash with wha
 the end, whatever happens. Only a faulty disk or a person can still lose committed rows. To find and repair such losses,
 the nodes periodically compare their tables, which is called *reconciliation*.
 
-Start with resource_manager.py, which has the three transactions and the relay. The relay sends to the receiver
+Start with participant.py, which has the three transactions and the relay. The relay sends to the receiver
 directly, unless an experiment gives a node the role `broker` (broker.py).
 """
 
@@ -51,46 +51,48 @@ WALKTHROUGH = Walkthrough(
             "producer",
             "receiving the request",
             "its local commit",
-            {"point": "participant.local:pre"},
+            {"failpoint": "participant.local:pre"},
             is_suggested=True,
         ),
         CrashStep(
             "producer",
             "its local commit",
             "responding to the client",
-            {"point": "participant.local:post"},
+            {"failpoint": "participant.local:post"},
             is_suggested=True,
         ),
         CrashStep(
             "producer",
             "responding to the client",
             "sending the message",
-            {"point": "participant.send.deliver:pre"},
+            {"failpoint": "participant.send.deliver:pre"},
         ),
-        CrashStep("producer", "sending the message", "the acknowledgement", {"point": "participant.send.deliver:post"}),
+        CrashStep(
+            "producer", "sending the message", "the acknowledgement", {"failpoint": "participant.send.deliver:post"}
+        ),
         CrashStep(
             "consumer",
             "receiving the message",
             "its local commit",
-            {"point": "participant.consume:pre"},
+            {"failpoint": "participant.consume:pre"},
             is_suggested=True,
         ),
         CrashStep(
             "consumer",
             "its local commit",
             "acknowledging the message",
-            {"point": "participant.consume:post"},
+            {"failpoint": "participant.consume:post"},
             is_suggested=True,
         ),
-        CrashStep("consumer", "acknowledging the message", "", {"point": "participant.reply.delivered:post"}),
+        CrashStep("consumer", "acknowledging the message", "", {"failpoint": "participant.reply.delivered:post"}),
         CrashStep(
             "producer",
             "the acknowledgement",
             "marking the message as sent",
-            {"point": "participant.mark:pre"},
+            {"failpoint": "participant.mark:pre"},
             is_suggested=True,
         ),
-        CrashStep("producer", "marking the message as sent", "", {"point": "participant.mark:post"}),
+        CrashStep("producer", "marking the message as sent", "", {"failpoint": "participant.mark:post"}),
     ),
     outcome=accounts.transfer_outcome,
     reactions={

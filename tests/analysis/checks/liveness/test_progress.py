@@ -74,7 +74,7 @@ def test_a_fault_that_never_started_does_not_excuse_a_service_that_hangs():
 
 
 def test_an_outage_is_blamed_on_the_last_fault_that_started():
-    run = RecordingBuilder(GAVE_UP, is_stepwise=True).call("read", 0, 5).fault(1000, 2000)
+    run = RecordingBuilder(GAVE_UP, waits_for_recovery=True).call("read", 0, 5).fault(1000, 2000)
     assert "read after split," in run.fault_row("never", 8000, name="crash").check("progress").why
 
 
