@@ -22,7 +22,7 @@ from chaosctl.analysis.verdict.busy_machine import delays_of, describe_disturban
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span, intersect_spans, merge_spans, overlapping_spans, total_length_ns
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
-from chaosctl.search.baselines.simulated import decode
+from chaosctl.search.baselines.file import decode
 from chaosctl.support.units import NS_PER_S
 
 RUN_COUNT = 7

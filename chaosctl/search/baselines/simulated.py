@@ -12,11 +12,10 @@
 The file includes its experiment, so that `baselines/experiment_edits.py` can tell what the user has edited since.
 """
 
-import json
 import math
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 from msgspec.structs import replace
@@ -26,21 +25,16 @@ from chaosctl.analysis.metrics import load as load_metric
 from chaosctl.experiment.model import SIDES, Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
-from chaosctl.recording.files.folder import write_text
 from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.search.baselines.file import FORMAT_VERSION, decode
 from chaosctl.search.combined_verdict import ExpectedBug, Gate, Runs
 from chaosctl.search.pool.local import JobFailure, Pool
 from chaosctl.search.seed_job import SeedJob, SeedResult, median_upper_bound, plan_of, run_seed
 from chaosctl.search.statistics import Sample
-from chaosctl.support.error_messages import cannot_read
 from chaosctl.support.errors import BadInput, ExitCode, RunError
 from chaosctl.support.user_code import UserCode
 
-FORMAT_VERSION = 2
-
 SEEDS = range(20)
-
-T = TypeVar("T")
 
 
 class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -172,20 +166,6 @@ def _round_for_storage(value: float | None) -> float | None:
     return float(f"{value:.6g}")
 
 
-# The file.
-
-
-def path_of(experiment: Path) -> Path:
-    """Return the path of the baseline, which is next to the experiment file."""
-    return experiment.with_suffix(".baseline.json")
-
-
-def save(baseline: msgspec.Struct, path: Path) -> None:
-    """Write a baseline as JSON with one line per seed and per metric, so that its diffs are readable."""
-    fields = [f'  "{key}": {_json_by_line(value)}' for key, value in msgspec.to_builtins(baseline).items()]
-    write_text(path, "{\n" + ",\n".join(fields) + "\n}\n")
-
-
 def read(path: Path, code_folder: str | None = None) -> Baseline:
     """Read a baseline. Raises BadInput if it is missing or malformed, or if its experiment no longer loads.
 
@@ -204,34 +184,3 @@ def read(path: Path, code_folder: str | None = None) -> Baseline:
             path, f"its experiment no longer works: {first.path}: {first.what} Save a new one."
         ) from error
     return replace(baseline, experiment=text)
-
-
-def decode(path: Path, kind: type[T]) -> T:
-    """Return the contents of a simulated or a real baseline. Raises BadInput if it is missing or malformed."""
-    try:
-        content = msgspec.json.decode(path.read_bytes())
-        if not isinstance(content, dict) or content.get("format") != FORMAT_VERSION:
-            raise BadInput.in_file(path, "this baseline is from another version of chaosctl. Save a new one.")
-        return msgspec.convert(content, kind)
-    except FileNotFoundError:
-        raise BadInput.in_file(
-            path, "no baseline. To save one, run `chaosctl run --save-baseline EXPERIMENT`."
-        ) from None
-    except OSError as error:
-        raise cannot_read(path, error) from error
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise BadInput.in_file(path, f"not a baseline: {error}. Save a new one.") from error
-
-
-def _json_by_line(value: object) -> str:
-    """Encode a top-level value as JSON, with each of its entries on a line of its own."""
-    if isinstance(value, dict):
-        opening, closing = "{", "}"
-        entries = [f"{json.dumps(key)}: {json.dumps(entry)}" for key, entry in value.items()]
-    elif isinstance(value, list):
-        opening, closing = "[", "]"
-        entries = [json.dumps(entry) for entry in value]
-    else:
-        return json.dumps(value)
-    body = ",".join(f"\n    {entry}" for entry in entries)
-    return f"{opening}{body}\n  {closing}"

@@ -22,15 +22,8 @@ from chaosctl.reports.wording.symbols import symbols_for
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.search.baselines.experiment_edits import edits_between
-from chaosctl.search.baselines.simulated import (
-    FORMAT_VERSION,
-    SEEDS,
-    Baseline,
-    SeedVerdict,
-    from_results,
-    path_of,
-    read,
-)
+from chaosctl.search.baselines.file import FORMAT_VERSION, path_of
+from chaosctl.search.baselines.simulated import SEEDS, Baseline, SeedVerdict, from_results, read
 from chaosctl.search.baselines.simulated_regressions import changes_in, compare_with, find_changes
 from chaosctl.search.seed_job import Failures, SeedResult
 from chaosctl.support.errors import BadInput
