@@ -284,18 +284,22 @@ class LinkFault(Fault):
         if hit.sources and set(hit.sources) == set(hit.dests):
             is_everywhere = set(hit.sources) == set(names.all_nodes)
             return " between nodes" if is_everywhere else f" between {name_nodes(hit.sources)}"
+        if direction := self._direction_phrase(hit, names):
+            return direction
+        ends = [*hit.regions, *hit.targets]
+        return f" from and to {names.of(ends)}" if ends else ""
+
+    def _direction_phrase(self, hit: Hit, names: Names) -> str:
+        """Return " from n1 to n2", without an end that the fault leaves open."""
         match = self.match or Match()
         # What a node sends to itself does not pass the network.
         sources = [node for node in hit.sources if [node] != list(hit.dests)]
         dests = [node for node in hit.dests if [node] != list(hit.sources)]
         source = name_nodes(sources) or _name_in_match(match.source, names)
         dest = name_nodes(dests) or _name_in_match(match.dest, names)
-        if source or dest:
-            from_source = f" from {source}" if source else ""
-            to_dest = f" to {dest}" if dest else ""
-            return from_source + to_dest
-        ends = [*hit.regions, *hit.targets]
-        return f" from and to {names.of(ends)}" if ends else ""
+        from_source = f" from {source}" if source else ""
+        to_dest = f" to {dest}" if dest else ""
+        return from_source + to_dest
 
     def targets_certain_messages(self, hit: Hit) -> bool:
         return self.selects_messages or bool(hit.label)

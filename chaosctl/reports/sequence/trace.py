@@ -60,17 +60,9 @@ class TraceSteps:
         self._evidence = [scope.evidence for scope in scopes]
         self._cited_calls: set[int] = set().union(*(evidence.calls for evidence in self._evidence))
         self._cited = set(filter(self._is_cited, self._actions))
-        self._causes: set[Action] = set()
-        for scope in scopes:
-            self._causes.update(Trail(self._info, scope, ExcerptLogs(self._info, scope, entries)).causes)
-        deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
-        self._causes.update(_input_before_exit(recording, deliveries), self._late_inputs(deliveries))
+        self._causes = set(self._causes_of_evidence(recording, entries, scopes))
         self._threads = self._threads_to_follow(recording, scopes[0])
-
-        whole = replace(
-            with_earlier_faults(recording, scopes[0]), start_ns=0, end_ns=END_OF_TIME, shows_each_fault=True
-        )
-        self._notes = Notes(recording, Excerpt(whole, ExcerptLogs(self._info, whole, entries), {}, set()))
+        self._notes = _notes_of_whole_run(recording, entries, scopes[0])
 
         unneeded = set(self._unneeded(run.experiment.generated.healthy_load))
         first_of = _first_occurrences(entries, unneeded)
@@ -101,6 +93,15 @@ class TraceSteps:
         if self._has_client(action) and action.thread in self._cited_calls:
             return True
         return any(action.row.id in evidence.message_ids for evidence in self._evidence)
+
+    def _causes_of_evidence(
+        self, recording: Recording, entries: Sequence[Entry], scopes: Sequence[ExcerptScope]
+    ) -> Iterator[Action]:
+        for scope in scopes:
+            yield from Trail(self._info, scope, ExcerptLogs(self._info, scope, entries)).causes
+        deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
+        yield from _input_before_exit(recording, deliveries)
+        yield from self._late_inputs(deliveries)
 
     def _late_inputs(self, deliveries: Sequence[Delivered]) -> Iterator[TracedMessage]:
         """Yield the late messages that a node got during a cited request. No handler records them as its causes."""
@@ -249,6 +250,11 @@ def step_sentence(step: Step) -> str:
         actors = ", ".join(step.lifelines)
     sentence = f"{printable(actors)}: {step.text}" if actors else step.text
     return f"! {sentence}" if step.is_evidence else sentence
+
+
+def _notes_of_whole_run(recording: Recording, entries: Sequence[Entry], scope: ExcerptScope) -> Notes:
+    whole = replace(with_earlier_faults(recording, scope), start_ns=0, end_ns=END_OF_TIME, shows_each_fault=True)
+    return Notes(recording, Excerpt(whole, ExcerptLogs(recording.info, whole, entries), {}, set()))
 
 
 def _input_before_exit(recording: Recording, deliveries: Sequence[Delivered]) -> Iterator[TracedMessage]:
