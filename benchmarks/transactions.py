@@ -41,7 +41,7 @@ PROTOCOLS = (
 
 
 def measure(size: Size) -> Iterator[Row]:
-    experiment = find_experiment("transfers/claim").read_text("utf-8")
+    experiment = find_experiment("transfers/contention").read_text("utf-8")
     duration = "100ms" if size is Size.TINY else "3s"
     workload = (f"duration={duration}", "workload.clients=1", "workload.options.hot=1")
     near_count = partial(near, unit="", tolerance=0.03, source="counted by hand")

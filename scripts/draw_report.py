@@ -54,14 +54,14 @@ FIRST_SCREEN = View("#overview", width_px=1366)
 THUMBNAIL = View(f".top h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
 """For the gallery: the verdict, and the beginning of the sequence diagram."""
 
-SPLIT_BRAIN = "split-brain/two-three-both-serve"
+SPLIT_BRAIN = "split-brain/no-quorum"
 PICTURES = {
     "report": ([SPLIT_BRAIN], FIRST_SCREEN),
     "split-brain": ([SPLIT_BRAIN], DIAGRAM),
     "standby": ([f"leader-workers/{name}" for name in ("none", "cold-automatic", "hot-automatic")], OVER_TIME),
     "cap": (["cap/multi-paxos", "cap/eventual"], OVER_TIME),
-    "xa": (["two-phase-commit/manager-crash"], DIAGRAM),
-    "tcc": (["tcc/manager-crash"], DIAGRAM),
+    "xa": (["two-phase-commit/coordinator-crash"], DIAGRAM),
+    "tcc": (["tcc/coordinator-crash"], DIAGRAM),
     "message-table": (["outbox/resend"], DIAGRAM),
     "transactional-message": (["transactional-message/producer-crash"], DIAGRAM),
     "paxos": (["paxos/duel"], DIAGRAM),

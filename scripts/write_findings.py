@@ -93,7 +93,7 @@ FINDINGS = {
         "Redis persistence",
         "https://redis.io/docs/latest/operate/oss_and_stack/management/persistence/",
     ),
-    "zookeeper/old-leader": Finding(
+    "zookeeper/stale-leader": Finding(
         "zookeeper/write-first",
         "ZOOKEEPER-1675: make sync a quorum operation",
         "https://issues.apache.org/jira/browse/ZOOKEEPER-1675",

@@ -59,7 +59,7 @@ def shrink(
     A real system must fail all checks that the first run failed. It may not fail in every run, so chaosctl tries each
     candidate up to 3 times.
 
-    Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
+    Example: chaosctl shrink split-brain/no-quorum --seed 7
     """
     experiment, recorded_seed = _experiment_and_seed(run, results)
     budget = Budget(runs=limit or math.inf, seconds=_time_limit_s(seconds, experiment))

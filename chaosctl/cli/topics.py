@@ -28,11 +28,11 @@ TOPICS = (
     Topic("elections", "run raft-election/leader-crash"),
     Topic("leader and workers", "run leader-workers/none"),
     Topic("hot, cold standby", "compare leader-workers/{hot,cold}-automatic \\\n    --seeds 9 --metric failover-time"),
-    Topic("split brain", "run split-brain/two-three-both-serve"),
-    Topic("no split brain", "run split-brain/two-three-refuses"),
+    Topic("split brain", "run split-brain/no-quorum"),
+    Topic("no split brain", "run split-brain/majority-quorum"),
     Topic("CAP, CP and AP", "compare cap/{multi-paxos,eventual} --seeds 9", ("cap/",)),
     Topic("BASE", "run orders/partition", ("base/", "orders/")),
-    Topic("XA, 2PC", "run two-phase-commit/manager-crash", ("two-phase-commit/",)),
+    Topic("XA, 2PC", "run two-phase-commit/coordinator-crash", ("two-phase-commit/",)),
     Topic("TCC", "run tcc/lost-try"),
     Topic("transactional message", "run transactional-message/producer-crash", synonym="message transaction"),
     Topic("transactional outbox", "run outbox/resend", ("outbox/",), synonym="local message table"),
@@ -41,13 +41,13 @@ TOPICS = (
     Topic("Paxos, one role each", "run paxos/roles-apart"),
     Topic(
         "contention",
-        "compare transfers/claim --seeds 9 \\\n"
+        "compare transfers/contention --seeds 9 \\\n"
         "    --vary system.pattern=two-phase-commit,tcc --vary workload.options.hot=0,1",
-        ("transfers/claim",),
+        ("transfers/contention",),
     ),
 )
 
-_ELECTIONS = ("takeover/", "elections/", "raft-election/", "bully/", "ring/", "lease/")
+_ELECTIONS = ("failover/", "elections/", "raft-election/", "bully/", "ring/", "lease/")
 _TRANSACTIONS = (
     "transactions/",
     "transfers/",
@@ -66,7 +66,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Centralized, leader, worker machine, assigning tasks, single point of failure.
     "中心化 领导 领导者 工作机器 分配任务 worker leader-and-workers 单点问题 单点故障": ("leader-workers/",),
     # Bottleneck, capacity, performance, throughput, concurrency.
-    "瓶颈 能力问题 性能 吞吐量 高并发 并发量": ("leader-workers/bottleneck", "transfers/claim"),
+    "瓶颈 能力问题 性能 吞吐量 高并发 并发量": ("leader-workers/bottleneck", "transfers/contention"),
     # Primary and standby; hot and cold standby; automatic and manual failover.
     "主备 备机": ("leader-workers/hot-", "leader-workers/cold-", "primary-backup/"),
     "热备 hot-standby": ("leader-workers/hot-",),
@@ -74,16 +74,16 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic", "primary-backup/automatic-"),
     "手动切换": ("leader-workers/hot-manual", "leader-workers/cold-manual"),
     # Crash, outage, node failure.
-    "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "takeover/", "transactions/"),
+    "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "failover/", "transactions/"),
     # Decentralized, leader election.
     "去中心化 选举 选举机制 选主 election elections leader-election": _ELECTIONS,
     # Split brain, conflicting data.
     "脑裂 数据冲突 冲突": ("split-brain/",),
     # Refusing service, majority, minority.
     "拒绝服务 多数派 少数派 no-split-brain": (
-        "split-brain/two-three-refuses",
-        "split-brain/two-two-",
-        "split-brain/one-way-refuses",
+        "split-brain/majority-quorum",
+        "split-brain/even-split-",
+        "split-brain/one-way-majority-quorum",
     ),
     # The letters of CAP: consistency, availability, partition tolerance.
     "一致性 强一致性 可用性 高可用性 分区容错性 consistence consistency partition-tolerance": ("cap/",),
@@ -95,9 +95,9 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Distributed transaction.
     "分布式事务": _TRANSACTIONS,
     # Two-phase commit, transaction manager, resource manager, coordinator.
-    "两阶段提交 二阶段提交 事务管理器 本地资源管理器 协调者 调度者": ("two-phase-commit/", "transfers/claim"),
+    "两阶段提交 二阶段提交 事务管理器 本地资源管理器 协调者 调度者": ("two-phase-commit/", "transfers/contention"),
     # Contention, lock contention, hot spot.
-    "争用 锁竞争 热点 lock-contention hot-spot hot-key": ("transfers/claim",),
+    "争用 锁竞争 热点 lock-contention hot-spot hot-key": ("transfers/contention",),
     # Database.
     "数据库": ("two-phase-commit/postgresql-", "postgresql/", "mariadb/", "galera/"),
     # Trade, placing an order, order.
@@ -109,7 +109,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Retry, sending again, idempotence.
     "重试 重试发送 幂等": ("outbox/lossy", "outbox/not-idempotent", "saga/not-idempotent", "two-phase-commit/no-retry"),
     # Compensation, compensating message, rollback.
-    "补偿 业务补偿消息 回滚 compensation": ("outbox/refusals", "saga/"),
+    "补偿 业务补偿消息 回滚 compensation": ("outbox/compensation", "saga/"),
     # Reconciling and correcting accounts.
     "对账 补账 自动对账补账 reconciliation": ("outbox/reconcil",),
     # A try that comes after its cancel, a cancel without a try, reservation.

@@ -40,8 +40,10 @@ def find_experiment(name_or_path: str, *, prefers_bounds: bool = False) -> Path:
 
 
 def renamed_experiment_hint(name: str) -> str:
-    """Return a sentence with the new name of a built-in experiment whose pattern or variant was renamed, or ""."""
+    """Return a sentence with the new name of an experiment, which may follow its pattern or variant, or ""."""
     folder, _, stem = name.removesuffix(".toml").removeprefix("experiments/").partition("/")
+    if names := new_names(f"{folder}/{stem}"):
+        return f"It {now_called(names)}."
     for new_folder, new_stem in product([folder, *new_names(folder)], [stem, *new_names(stem)]):
         new_name = f"{new_folder}/{new_stem}" if stem else new_folder
         if (new_folder, new_stem) != (folder, stem) and resolve_name(new_name):

@@ -29,7 +29,7 @@ def main() -> int:
     """Summarize both runs. Return 0, or the exit code of a run that ended unexpectedly."""
     print(INTRODUCTION, flush=True)
     print('Run 1: both sides accept writes (quorum = "none")', flush=True)
-    both = run("both-sides-serve.toml")
+    both = run("no-quorum.toml")
     if both["verdict"]["verdict"] != "fail":
         return tell_surprise(both)
     tell_sides(both)
@@ -37,12 +37,12 @@ def main() -> int:
     print(f"  ✗ {metric(both, 'lost-writes')} acknowledged writes were lost after the partition.{overdrawn}")
 
     print('\nRun 2: only a majority accepts writes (quorum = "majority")', flush=True)
-    majority = run("smaller-side-refuses.toml")
+    majority = run("majority-quorum.toml")
     if majority["verdict"]["verdict"] != "pass":
         return tell_surprise(majority)
     tell_sides(majority)
     print("  ✓ None of these was lost.")
-    print(CONCLUSION.format(chaosctl=shortest(CHAOSCTL), file=shortest(HERE / "both-sides-serve.toml")))
+    print(CONCLUSION.format(chaosctl=shortest(CHAOSCTL), file=shortest(HERE / "no-quorum.toml")))
     return 0
 
 

@@ -95,10 +95,10 @@ def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, r
 
 
 def test_a_built_in_experiment_is_copied_under_its_own_name(run_new, tmp_path):
-    assert run_new("split-brain/two-three-both-serve").exit_code == 0
-    copy = load_file(tmp_path / "two-three-both-serve.toml", catalogue())
-    original = load_file(find_experiment("split-brain/two-three-both-serve"), catalogue())
-    assert copy.name == "two-three-both-serve"
+    assert run_new("split-brain/no-quorum").exit_code == 0
+    copy = load_file(tmp_path / "no-quorum.toml", catalogue())
+    original = load_file(find_experiment("split-brain/no-quorum"), catalogue())
+    assert copy.name == "no-quorum"
     assert copy.model_dump(exclude={"name"}) == original.model_dump(exclude={"name"})
     assert "Did you mean raft/crash?" in str(run_new("raft/crsh").exception)
 
@@ -106,7 +106,7 @@ def test_a_built_in_experiment_is_copied_under_its_own_name(run_new, tmp_path):
 @pytest.mark.conformance
 @pytest.mark.parametrize("more", [[], ["--set", "expect.thresholds=[]"]])
 def test_a_demonstration_that_is_fixed_says_so(more):
-    demonstration = ["run", "--simulate", "split-brain/two-three-both-serve", *more]
+    demonstration = ["run", "--simulate", "split-brain/no-quorum", *more]
     broken = CliRunner().invoke(app, demonstration)
     fixed = CliRunner().invoke(app, [*demonstration, "--set", "system.options.quorum=majority"])
     assert (broken.exit_code, fixed.exit_code) == (0, 1)

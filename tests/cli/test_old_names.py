@@ -136,6 +136,12 @@ def test_commands_reject_a_former_name(kind):
             assert re.search(hint(new), error_of(command.replace("OLD", old))), command
 
 
+def test_a_former_experiment_is_rejected():
+    for _, old, new in rows("experiment"):
+        assert new in experiment_names()
+        assert re.search(hint(new), error_of(f"run {old}"))
+
+
 def test_an_experiment_that_was_named_after_a_former_name_is_rejected():
     for _, old, new in rows("pattern", "variant"):
         for name in experiment_names():

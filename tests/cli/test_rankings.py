@@ -55,7 +55,7 @@ def lone_transfer_ms(run, hardware, pattern):
     """Return the latency of a transfer that meets no other, and takes the longest way through the nodes."""
     interval_ms = 20 * (hardware.link_ms + hardware.sync_ms)
     load = [f"workload.rate={1000 / interval_ms}", f"duration={20 * interval_ms}ms"]
-    calls = workload_calls(run("transfers/claim", f"system.pattern={pattern}", *load).finished.recording)
+    calls = workload_calls(run("transfers/contention", f"system.pattern={pattern}", *load).finished.recording)
     latencies = Counter(round(call.latency_ns / NS_PER_MS, 3) for call in calls)
     return max(ms for ms, count in latencies.items() if count > 1)  # Waiting for another transfer takes a random time.
 
@@ -107,7 +107,9 @@ def test_a_hot_row_serves_one_transfer_for_each_time_that_it_is_locked(run, hard
     def throughput(pattern, hot, *overrides):
         load = ["workload.clients=4", f"duration={120 * (hardware.link_ms + hardware.sync_ms)}ms"]
         contention = [f"workload.options.hot={hot}", "system.options.lock_timeout=1s"]
-        return run("transfers/claim", f"system.pattern={pattern}", *load, *contention, *overrides).metric("throughput")
+        return run("transfers/contention", f"system.pattern={pattern}", *load, *contention, *overrides).metric(
+            "throughput"
+        )
 
     xa = throughput("two-phase-commit", 1, "system.options.vote_timeout=1s")
     assert xa == pytest.approx(1000 / (3 * hardware.trip_ms + 3 * hardware.sync_ms), rel=0.1)
@@ -153,9 +155,9 @@ def test_an_election_adds_a_few_round_trips_and_syncs_to_the_timeout(run, hardwa
     step_s = (hardware.trip_ms + hardware.sync_ms) / 1000
     renewal_s = max(0.02, 2 * step_s)  # A holder gives up a request for the lease when the next one is due.
     short = ["duration=2s", "grace=0s", "workload.rate=10"]
-    failovers_s = [run(f"takeover/{name}", *short).metric("failover-time") for name in ("raft", "bully", "ring")]
+    failovers_s = [run(f"failover/{name}", *short).metric("failover-time") for name in ("raft", "bully", "ring")]
     failovers_s.append(
-        run("takeover/lease", *short, f"system.options.renewal_interval={renewal_s}s").metric("failover-time")
+        run("failover/lease", *short, f"system.options.renewal_interval={renewal_s}s").metric("failover-time")
     )
     timeout_s, waiting_for_the_crashed_s = 0.2, 0.05
     assert timeout_s - renewal_s <= min(failovers_s)
@@ -165,7 +167,7 @@ def test_an_election_adds_a_few_round_trips_and_syncs_to_the_timeout(run, hardwa
 @on_all_hardware
 def test_the_majority_rule_costs_the_larger_side_little(run, hardware):
     without_s, with_rule_s = (
-        run(f"split-brain/two-three-{name}").metric("downtime", side="majority") for name in ("both-serve", "refuses")
+        run(f"split-brain/{name}").metric("downtime", side="majority") for name in ("no-quorum", "majority-quorum")
     )
     assert with_rule_s == pytest.approx(without_s, abs=0.02 + 2 * (hardware.trip_ms + hardware.sync_ms) / 1000)
 
@@ -198,7 +200,7 @@ def test_smaller_quorums_answer_sooner(run):
 def test_splitting_limits_a_crash_and_replicas_hide_it(run):
     together, split, replicated = (
         run(f"base/{name}", "workload.rate=40").metric("availability", phase="faults")
-        for name in ("together", "split", "replicated")
+        for name in ("monolith", "microservices", "replicated")
     )
     assert together < 0.05 < split < 0.95 < replicated
 

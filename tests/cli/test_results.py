@@ -164,7 +164,7 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
 
 
 def test_the_timeout_is_most_of_every_election():
-    rows = read_table("takeover/{")
+    rows = read_table("failover/{")
     timeout_s = 0.2
     heartbeat_s = 0.02
     failovers_s = rows["failover time"]
@@ -205,13 +205,13 @@ def test_workers_help_until_the_leader_is_the_limit():
 
 
 def test_separate_services_limit_a_crash_and_replicas_replace_the_crashed_part():
-    rows = read_table("base/{together")
+    rows = read_table("base/{monolith")
     together, split, replicated = rows["availability during the fault"]
     assert 0 == together < split < replicated == 100
 
     _, split_messages, replicated_messages = rows["messages per operation"]
     assert replicated_messages > split_messages
-    assert read_table("base/{split")["availability without a storefront"] == pytest.approx([0, 100], abs=1)
+    assert read_table("base/{microservices")["availability without a storefront"] == pytest.approx([0, 100], abs=1)
 
 
 def test_message_patterns_need_one_node_and_the_others_two():

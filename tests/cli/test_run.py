@@ -175,7 +175,7 @@ def test_live_display_shows_leader_and_partitions(program):
     split = 'faults=[{ kind = "partition", groups = [["n1", "n2"], ["rest"]], at = "1s", duration = "99s" }]'
     settings = (split, "duration=100s", "workload.rate=10", "workload.timeout=20s")
     options = [f"--set={setting}" for setting in settings]
-    output = run_on_terminal(program, "run", "--slowdown=1", "split-brain/two-three-both-serve", *options, until=lines)
+    output = run_on_terminal(program, "run", "--slowdown=1", "split-brain/no-quorum", *options, until=lines)
     assert [line for line in lines if not re.search(line, output)] == []
 
 

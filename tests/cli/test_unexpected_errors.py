@@ -223,7 +223,7 @@ def test_closed_pipe_keeps_the_exit_code(tmp_path):
 @pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
 def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(BUGGY_FAILOVER)  # Every Python process of the run imports it first.
-    experiment = "split-brain/two-three-refuses"
+    experiment = "split-brain/majority-quorum"
     command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
     env = os.environ | {"PYTHONPATH": str(tmp_path), "COLUMNS": "1000"}
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
@@ -239,7 +239,7 @@ def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
 def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
     out_of_threads = BUGGY_FAILOVER.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
     (tmp_path / "sitecustomize.py").write_text(out_of_threads)
-    command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/two-three-refuses"]
+    command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/majority-quorum"]
     env = os.environ | {"PYTHONPATH": str(tmp_path)}
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stdout) == (ExitCode.RUN_ERROR, "")

@@ -137,7 +137,7 @@ OUTBOX = (
             ),
         ),
         check="reconciliation",
-        schedule="outbox/refusals",
+        schedule="outbox/compensation",
     ),
     # Receipts are read before sent messages, so a new message seems to be lost.
     Mutant(

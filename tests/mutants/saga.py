@@ -19,7 +19,7 @@ SAGA = (
             ),
         ),
         check="eventual-atomicity",
-        schedule="saga/refusals",
+        schedule="saga/compensation",
     ),
     # A compensation without an answer is not repeated.
     Mutant(
@@ -49,7 +49,7 @@ SAGA = (
         name="compensation-unnoted",
         edits=(Edit("Participant.on_compensate", old="if fence in (None, Fence.EXECUTED):", new="if fence is None:"),),
         check="idempotency",
-        schedule="saga/refusals",
+        schedule="saga/compensation",
     ),
     # A participant confirms a step before it executes it.
     Mutant(
@@ -66,7 +66,7 @@ SAGA = (
             ),
         ),
         check="eventual-atomicity",
-        schedule="saga/refusals",
+        schedule="saga/compensation",
     ),
     # Each balance of a step changes in a transaction of its own.
     Mutant(

@@ -19,7 +19,7 @@ SPLIT_BRAIN = (
             ),
         ),
         check="durability",
-        schedule="split-brain/bridge-refuses",
+        schedule="split-brain/bridge-majority-quorum",
         # Two failovers must overlap.
         overrides=("system.options.sync_timeout='100ms'", "workload.rate=120"),
     ),
@@ -35,6 +35,6 @@ SPLIT_BRAIN = (
             ),
         ),
         check="durability",
-        schedule="split-brain/bridge-refuses",
+        schedule="split-brain/bridge-majority-quorum",
     ),
 )

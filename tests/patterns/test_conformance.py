@@ -35,7 +35,7 @@ ROTATING = set(ON_PROCESSES).intersection(SIMULATED).difference(library.experime
 """The others run on processes every night, because they are built in or cannot be simulated."""
 
 
-@pytest.mark.rows(ci={"name": ["base/split"]})
+@pytest.mark.rows(ci={"name": ["base/microservices"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", SIMULATED)
 def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):

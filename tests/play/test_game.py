@@ -242,7 +242,7 @@ def test_a_key_that_the_moves_decide_cannot_be_set():
 
 
 def test_the_slower_links_of_a_game_never_outlast_a_timeout():
-    assert "links of" not in Game("takeover/lease", [], on_processes=False).conditions()
+    assert "links of" not in Game("failover/lease", [], on_processes=False).conditions()
 
 
 THRESHOLDS = 'expect.thresholds = [{ metric = "availability", min = "99%" }]'

@@ -79,7 +79,7 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
 
 @pytest.mark.thorough
 def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
-    with playing("split-brain/two-three-both-serve") as player:
+    with playing("split-brain/no-quorum") as player:
         page = Page(browser, player)
         page.move("split", "n1", "n5")
         page.speed(0.2)

@@ -20,13 +20,13 @@ def availability(run, f: str) -> float:
 
 
 def test_single_process_shop_is_down_during_a_crash(simulate):
-    run = simulate("base/together")
+    run = simulate("base/monolith")
     assert all(availability(run, f) < 0.1 for f in ("browse", "order", "track"))
     assert run.metric("convergence-time") < 0.1
 
 
 def test_split_shop_takes_orders_without_its_stock(simulate):
-    run = simulate("base/split")
+    run = simulate("base/microservices")
     assert availability(run, "order") == availability(run, "track") == 1
     assert 0 < availability(run, "browse") < 0.6
     assert 0.5 < run.metric("convergence-time") < SETTLED_S

@@ -1,7 +1,7 @@
 """One account in a partitioned cluster: every side pays out, unless the majority rule stops it.
 
-CASES are named after the sizes of their sides. Each has two experiments: `CASE-both-serve` without the rule,
-and `CASE-refuses` with it. An account is a list of `Entry(number, amount)`. A new leader takes it over with
+Each of the CASES splits the nodes in another way, and is the prefix of two experiments, which end in `no-quorum`
+and `majority-quorum`. An account is a list of `Entry(number, amount)`. A new leader takes it over with
 `Ask`, and replicas answer with what they `Have`.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
@@ -29,7 +29,7 @@ from tests.conftest import text_of
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import with_faults
 
-CASES = ("two-three", "two-two", "two-two-one", "five-ways")
+CASES = ("", "even-split-", "two-two-one-", "five-ways-")
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 
 
@@ -39,11 +39,11 @@ NODES = ["n1", "n2", "n3", "n4", "n5"]
 @pytest.mark.conformance
 @pytest.mark.parametrize("case", CASES)
 def test_majority_rule_prevents_double_spending(case, simulate):
-    both_serve = simulate(f"split-brain/{case}-both-serve", seed=2)
-    assert both_serve.violated >= {"durability", "no-double-spend"}
-    assert both_serve.metric("conflicting-writes") > both_serve.metric("lost-writes") > 10
-    one_refuses = simulate(f"split-brain/{case}-refuses", seed=2)
-    assert (one_refuses.verdict, one_refuses.metric("lost-writes"), one_refuses.metric("conflicting-writes")) == (
+    without_quorum = simulate(f"split-brain/{case}no-quorum", seed=2)
+    assert without_quorum.violated >= {"durability", "no-double-spend"}
+    assert without_quorum.metric("conflicting-writes") > without_quorum.metric("lost-writes") > 10
+    with_quorum = simulate(f"split-brain/{case}majority-quorum", seed=2)
+    assert (with_quorum.verdict, with_quorum.metric("lost-writes"), with_quorum.metric("conflicting-writes")) == (
         "pass",
         0,
         0,
@@ -52,7 +52,7 @@ def test_majority_rule_prevents_double_spending(case, simulate):
 
 @pytest.mark.thorough
 def test_evidence_names_the_lost_writes(simulate):
-    run = simulate("split-brain/two-three-both-serve")
+    run = simulate("split-brain/no-quorum")
     check = run.finished.verdict.checks["durability"]
     lost = check.counts["lost"]
     assert check.why.startswith(f"{lost} acknowledged writes are lost")
@@ -65,12 +65,12 @@ def test_evidence_names_the_lost_writes(simulate):
 @pytest.mark.thorough
 @pytest.mark.parametrize("case", CASES[1:])
 def test_no_side_works_without_a_majority(case, simulate):
-    assert simulate(f"split-brain/{case}-refuses", seed=2).metric("availability", phase="faults") < 0.2
+    assert simulate(f"split-brain/{case}majority-quorum", seed=2).metric("availability", phase="faults") < 0.2
 
 
 @pytest.mark.thorough
 def test_with_a_tie_breaker_only_its_half_serves(simulate):
-    run = simulate("split-brain/two-two-tie-breaker", seed=2)
+    run = simulate("split-brain/even-split-tie-breaker", seed=2)
     recording = run.finished.recording
     split_ns, healed_ns = (row.time for row in recording.faults if row.phase in ("applied", "healed"))
     failover_ns = 500_000_000  # Enough for the old leader to step down, and for an election.
@@ -84,15 +84,15 @@ def test_files_of_a_split_brain_differ_in_one_line_of_the_system():
         return text[text.index("duration") : text.index("[expect]")].splitlines()
 
     for case in CASES:
-        without_rule = read_setup_lines(f"{case}-both-serve")
-        with_rule = read_setup_lines(f"{case}-refuses")
+        without_rule = read_setup_lines(f"{case}no-quorum")
+        with_rule = read_setup_lines(f"{case}majority-quorum")
         assert sum(one != other for one, other in zip(without_rule, with_rule, strict=True)) == 1
 
 
 def test_demo_files_differ_only_in_the_majority_rule():
     """tests/cli/test_docs.py runs the demo."""
     folder = Path(__file__).parents[3] / "examples" / "split-brain"
-    texts = [(folder / f"{name}.toml").read_text() for name in ("both-sides-serve", "smaller-side-refuses")]
+    texts = [(folder / f"{name}.toml").read_text() for name in ("no-quorum", "majority-quorum")]
     without_rule, with_rule = (text.splitlines() for text in texts)
     changed = [(old, new) for old, new in zip(without_rule, with_rule, strict=True) if old != new]
     assert changed == [('quorum = "none"', 'quorum = "majority"')]
@@ -194,6 +194,6 @@ async def test_long_backlog_is_sent_again_only_after_an_answer():
 @pytest.mark.thorough
 def test_no_node_exits_when_syncs_outlast_a_failover(simulate):
     slow_disks = {"kind": "disk", "mode": "slow", "sync": "300ms", "target": "all", "at": "0s"}
-    own_faults = tomllib.loads(text_of("split-brain/two-three-both-serve"))["faults"]
-    run = simulate("split-brain/two-three-both-serve", overrides=[with_faults(*own_faults, slow_disks)])
+    own_faults = tomllib.loads(text_of("split-brain/no-quorum"))["faults"]
+    run = simulate("split-brain/no-quorum", overrides=[with_faults(*own_faults, slow_disks)])
     assert run.events("exited") == []

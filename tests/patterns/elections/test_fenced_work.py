@@ -100,7 +100,7 @@ def test_resource_can_be_placed_apart():
 @pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("pattern", ELECTIONS)
 def test_isolated_leader_does_no_damage(pattern, simulate):
-    run = simulate("elections/cut-from-members", seed=2, overrides=[f"system.pattern='{pattern}'"])
+    run = simulate("elections/partial-partition", seed=2, overrides=[f"system.pattern='{pattern}'"])
     assert run.verdict == "pass"
     assert run.metric("unfenced-writes") == 0
 

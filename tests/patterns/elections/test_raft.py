@@ -290,7 +290,10 @@ def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
 @pytest.mark.thorough
 def test_pre_vote_prevents_disruption_by_a_returning_follower(simulate):
     assert simulate("raft-election/rejoin", seed=2, overrides=["workload.rate=10"]).metric("leader-changes") == 1
-    assert simulate("raft-election/rejoin-plain", seed=2, overrides=["workload.rate=10"]).metric("leader-changes") > 1
+    assert (
+        simulate("raft-election/rejoin-no-pre-vote", seed=2, overrides=["workload.rate=10"]).metric("leader-changes")
+        > 1
+    )
 
 
 @pytest.mark.thorough

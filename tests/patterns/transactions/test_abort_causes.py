@@ -20,8 +20,8 @@ def abort_rates_by_cause(run, phase="all"):
     [
         ("two-phase-commit/order", "business-refusal", []),
         ("tcc/order", "business-refusal", []),
-        ("saga/refusals", "business-refusal", []),
-        ("outbox/refusals", "business-refusal", []),
+        ("saga/compensation", "business-refusal", []),
+        ("outbox/compensation", "business-refusal", []),
         ("transactional-message/no-fault", "business-refusal", ["system.options.balance=5"]),
         ("two-phase-commit/lock-wait", "lock-timeout", []),
         ("two-phase-commit/late-votes", "participant-timeout", ["system.options.lock_timeout='500ms'"]),

@@ -43,8 +43,8 @@ def test_each_participant_absorbs_a_duplicate_once(experiment, message, particip
     [
         "two-phase-commit/no-fault",
         "tcc/no-fault",
-        "saga/refusals",
-        "outbox/refusals",
+        "saga/compensation",
+        "outbox/compensation",
         "transactional-message/no-fault",
     ],
 )

@@ -14,7 +14,7 @@ def _install_deducting_pattern(install):
 
 
 @pytest.mark.rows(ci=slice(0, None, 3))
-@pytest.mark.parametrize("name", ["no-fault", "lossy", "manager-crash", "resource-crash", "order-crash"])
+@pytest.mark.parametrize("name", ["no-fault", "lossy", "coordinator-crash", "resource-crash", "order-crash"])
 def test_second_business_passes_what_the_first_does(name, simulate):
     run = simulate(f"tcc/{name}", overrides=['system.pattern="deducting"'])
     assert run.verdict == "pass", run.why

@@ -76,7 +76,7 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
 
 
 def test_the_page_opens_with_the_answers_of_the_terminal(open_page, simulated):
-    run = simulated("split-brain/two-three-refuses")
+    run = simulated("split-brain/majority-quorum")
     consistency, downtime, _availability = open_page(run).find_elements(By.CSS_SELECTOR, ".answers .value")
     assert consistency.text == "no write lost, no stale read"
     assert "for the majority" in downtime.text

@@ -39,7 +39,7 @@ def _laptop_screen(browser):
 @pytest.mark.thorough
 @pytest.mark.usefixtures("_laptop_screen")
 def test_a_split_brain_is_told_without_scrolling(open_page, simulated):
-    browser = open_page(simulated("split-brain/two-three-both-serve"))
+    browser = open_page(simulated("split-brain/no-quorum"))
     overview = browser.find_element(By.ID, "overview")
     assert overview.rect["y"] + overview.rect["height"] <= 768
     for words in ("FAIL", "partition", "writes lost", "Downtime", "Availability", "also leader", "latency"):

@@ -44,7 +44,7 @@ FIGURES = {
         "n2 restart",
         "n2 follows n1",
     ],
-    "split-brain/two-three-both-serve": [
+    "split-brain/no-quorum": [
         "A partition",
         "client>n5 withdraw",
         "n5>client ok",
@@ -70,10 +70,10 @@ FIGURES = {
         "atomic-commit: ",
     ],
     "lease/holder-crash": ["n1 crash", "n5>!n1,n2,n3,n4 request lease", "n2,n3,n4>n5 granted", "n5 becomes leader"],
-    "raft-election/rejoin-plain": ["The partition heals", "n1>n2 .*term 5", "n2 steps down"],
-    "outbox/refusals": ["n.>n. deliver", "n. rejects", "n.>n. deliver", "n. has compensated"],
+    "raft-election/rejoin-no-pre-vote": ["The partition heals", "n1>n2 .*term 5", "n2 steps down"],
+    "outbox/compensation": ["n.>n. deliver", "n. rejects", "n.>n. deliver", "n. has compensated"],
     "outbox/lossy": [r"n.>!n. (\w+)"],
-    "tcc/manager-crash": [
+    "tcc/coordinator-crash": [
         "n1>n. try",
         "n1 decides to commit",
         "n1 crash",
@@ -174,7 +174,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
 
 @pytest.mark.thorough
 def test_diagram_follows_one_of_many_transactions(simulated):
-    lines = rows_as_text(simulated("two-phase-commit/manager-crash"))
+    lines = rows_as_text(simulated("two-phase-commit/coordinator-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
     assert any('crash before its fsync (failpoint "decision"); not fsynced: commit/' in line for line in lines)
     assert lines[-1].endswith(" aborts")

@@ -26,7 +26,7 @@ from tests.reports.run_files import BUILT_IN, SERVERS, Files
 from tests.reports.steady_load import PASS, REFUSED, add_workload
 from tests.services.backends.conftest import need
 
-SAMPLE = ("raft-election/leader-crash", "split-brain/two-three-both-serve", "two-phase-commit/log-after-send")
+SAMPLE = ("raft-election/leader-crash", "split-brain/no-quorum", "two-phase-commit/log-after-send")
 
 
 def check_every_line(folder):

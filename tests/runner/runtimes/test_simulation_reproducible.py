@@ -35,7 +35,7 @@ SAMPLE_EXPERIMENTS = [  # Per pattern, one run with losses or crashes, and one w
     "raft-election/leader-pause",
     "paxos/all-crash",
     "paxos/minority-partition",
-    "two-phase-commit/manager-crash",
+    "two-phase-commit/coordinator-crash",
     "two-phase-commit/partition",
 ]
 

@@ -252,7 +252,7 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
 @pytest.mark.parametrize(("rules", "code"), [("majority,none", ExitCode.PASSED), ("majority", ExitCode.REGRESSED)])
 def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
     vary = ["--vary", f"system.options.quorum={rules}", "--seeds", 1, "--results", tmp_path]
-    assert run_compare("split-brain/two-three-both-serve", *vary).exit_code == code
+    assert run_compare("split-brain/no-quorum", *vary).exit_code == code
 
 
 def test_the_same_comparison_gives_the_same_table(arguments):
@@ -376,7 +376,7 @@ def test_availability_curve_shows_a_rare_outage():
 
 def test_a_varied_option_is_explained():
     options = ["--set", "workload.clients=1", "--vary", "workload.options.hot=1", "--seeds", 1]
-    assert "hot: Fraction of transfers that contend" in run_compare("transfers/claim", *options).stdout
+    assert "hot: Fraction of transfers that contend" in run_compare("transfers/contention", *options).stdout
 
 
 @pytest.mark.thorough

@@ -220,7 +220,13 @@ def test_random_faults_become_the_message_that_matters(chance: str, kind: str) -
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "experiment",
-    ["single/no-fault", "txn-store/crash", "eventual/set-partition", "split-brain/two-two-refuses", "base/split"],
+    [
+        "single/no-fault",
+        "txn-store/crash",
+        "eventual/set-partition",
+        "split-brain/even-split-majority-quorum",
+        "base/microservices",
+    ],
 )
 def test_every_operation_of_a_history_can_be_scripted(simulate, experiment: str) -> None:
     short = ["duration=300ms", "grace=10ms", "faults=[]", "expect.thresholds=[]"]

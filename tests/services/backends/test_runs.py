@@ -42,7 +42,7 @@ def test_a_missing_server_names_its_package(on_processes):
         MissingRequirement,
         match=r"unknown, not run: postgresql is not installed\. Run: (apt-get|brew) install postgresql",
     ) as missing:
-        on_processes("two-phase-commit/postgresql-manager-crash")
+        on_processes("two-phase-commit/postgresql-coordinator-crash")
     assert missing.value.exit_code == ExitCode.UNKNOWN
 
 
@@ -56,7 +56,7 @@ def test_a_full_disk_fault_needs_root(on_processes, monkeypatch):
 @pytest.mark.conformance
 def test_no_server_outlives_a_chaosctl_that_is_killed(tmp_path):
     need("postgresql")
-    experiment = EXPERIMENTS["two-phase-commit/postgresql-manager-crash"]
+    experiment = EXPERIMENTS["two-phase-commit/postgresql-coordinator-crash"]
     command = [sys.executable, "-m", "chaosctl", "run", str(experiment), "--results", str(tmp_path)]
     server_count = 2  # One for each resource manager.
     runner = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

@@ -54,7 +54,7 @@ def test_clock_set_back_delays_no_message(simulate):
 def test_refused_and_forgotten_transfer_is_refunded_once(simulate):
     faults = """faults=[{ kind = "operator", command = "damage", arguments = { kind = "missing-source" }, target = "n1",
         at = "1500ms", every = "50ms", count = 12 }]"""
-    run = simulate("outbox/refusals", overrides=[faults])
+    run = simulate("outbox/compensation", overrides=[faults])
     assert run.verdict == "pass", run.why
     assert run.events("refused")
 
