@@ -25,7 +25,7 @@ network.latency = {{ distribution = "uniform", min = "2ms", max = "3ms" }}
 disk.sync = "6ms"
 workload = {{ clients = 1, script = [{{ at = "0ms", node = "n1", f = "who-leads" }}] }}
 faults = [
-    {{ kind = "operator", command = "stand", target = "n1" }},
+    {{ kind = "operator", command = "campaign", target = "n1" }},
     {{ kind = "crash", target = "leader", at = {{ random = ["{earliest_crash_ms}ms", "{latest_crash_ms}ms"] }} }},
 ]
 

@@ -50,6 +50,7 @@ RENAMES = {
         "manual-means-manual": ["no-automatic-failover"],
         "reconciles-exactly": ["reconciliation"],
         "answers": ["well-formed-responses"],
+        "local-conservation": ["local-atomicity"],
     },
     "metric": {
         "detect-time": ["detection-time"],
@@ -126,6 +127,16 @@ RENAMES = {
         "no-epoch": ["no-fencing"],
         "answers-first": ["ack-before-replication", "ack-before-fsync"],
         "acknowledges-first": ["ack-before-fsync"],
+        "needs-to-meet": ["needs-first-heartbeat"],
+        "never-forgives": ["suspects-forever"],
+        "stale-copy": ["stale-replica"],
+        "mark-first": ["mark-before-send"],
+        "keeps-old-copy": ["no-catch-up"],
+        "reads-alone": ["local-reads"],
+        "lazy-lease": ["ungranted-lease"],
+        "tie-serves": ["half-quorum"],
+        "manual-auto": ["ignores-manual-mode"],
+        "forgets-reads": ["read-before-fsync"],
     },
     "experiment": {
         "base/split": ["base/microservices"],
@@ -154,6 +165,16 @@ RENAMES = {
         "transfers/claim": ["transfers/contention"],
         "two-phase-commit/manager-crash": ["two-phase-commit/coordinator-crash"],
         "zookeeper/old-leader": ["zookeeper/stale-leader"],
+    },
+    "command": {
+        "stand": ["campaign"],
+    },
+    "failpoint": {
+        "participant.local": ["participant.local-commit"],
+        "participant.mark": ["participant.mark-sent"],
+    },
+    "operation": {
+        "statement": ["read_ledger"],
     },
 }
 """The new names, by kind and former name.

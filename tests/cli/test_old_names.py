@@ -21,6 +21,7 @@ pytestmark = pytest.mark.thorough
 CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"
 
 RAFT = 'system.pattern = "raft"\n'
+OUTBOX = 'system.pattern = "outbox"\n'
 SERVICE = """system.service.start = "./store {port}"
 system.service.operations.read = { get = "/{key}" }
 system.service.operations.write = { put = "/{key}", body = "{value}" }
@@ -54,6 +55,10 @@ KEY_SETTINGS = {
     "pinned": (RAFT + "workload.sticky = false\n", "workload.pinned=true"),
     "point": (RAFT, 'faults=[{ kind = "crash", when.point = "voter.vote:pre" }]'),
     "stepwise": (SERVICE, "stepwise=true"),
+    "stand": (RAFT, 'faults=[{ kind = "operator", target = "n1", command = "stand" }]'),
+    "statement": ('system.pattern = "split-brain"\n', 'workload.script=[{ at = "1s", f = "statement" }]'),
+    "participant.local": (OUTBOX, 'faults=[{ kind = "crash", when.failpoint = "participant.local:pre" }]'),
+    "participant.mark": (OUTBOX, 'faults=[{ kind = "crash", when.failpoint = "participant.mark:pre" }]'),
     "takeover": (RAFT, 'faults=[{ kind = "crash", target = "leader", until = "takeover" }]'),
 }
 
@@ -118,8 +123,8 @@ def test_a_former_name_is_rejected_in_each_pattern_with_the_new_one(kind, old, n
             assert_rejected(f'system.pattern = "{name}"\n', setting.replace("OLD", old), new)
 
 
-@pytest.mark.parametrize(("old", "new"), [row[1:] for row in rows("key", "value")])
-def test_a_former_key_is_rejected(old, new):
+@pytest.mark.parametrize(("old", "new"), [row[1:] for row in rows("key", "value", "command", "operation", "failpoint")])
+def test_a_former_key_or_value_is_rejected(old, new):
     assert_rejected(*KEY_SETTINGS[old], new)
 
 

@@ -222,7 +222,7 @@ def test_surviving_a_region_costs_the_round_trip_to_the_next_one(simulate, scale
     overrides += [f"disk.sync={sync_ms}ms", "workload.timeout=10s", "workload.rate=5", "workload.regions=['us']"]
     overrides += [
         "system.options={election_timeout_min='10s'}",
-        "faults=[{kind='operator',command='stand',target='n1'}]",
+        "faults=[{kind='operator',command='campaign',target='n1'}]",
     ]
     at_home_ms, spread_ms = (
         simulate(f"regions/{placement}", overrides=overrides).metric("latency-p50") for placement in ("3-1-1", "2-2-1")

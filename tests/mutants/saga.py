@@ -82,7 +82,7 @@ SAGA = (
                 """,
             ),
         ),
-        check="local-conservation",
+        check="local-atomicity",
         schedule="saga/order",
         overrides=('disk.sync="5ms"',),
     ),

@@ -105,7 +105,7 @@ TCC = (
                 """,
             ),
         ),
-        check="local-conservation",
+        check="local-atomicity",
         schedule="tcc/no-fault",
     ),
 )

@@ -137,7 +137,7 @@ WITHOUT_EFFECT = {
     "already armed": [("arm", ["n1"], "message vote")] * 2,
     "of n2 is already armed": [("arm", ["n2"], "message vote"), ("crash", ["n1", "n2"])],
     "choose a step": [("arm", ["n1"], "nothing")],
-    "needs a running node among n1": [("crash", ["n1"]), ("operate", ["n1"], "stand")],
+    "needs a running node among n1": [("crash", ["n1"]), ("operate", ["n1"], "campaign")],
     "load is already off": [("load-off",), ("load-off",)],
     "the one node that should receive": [("send", ["n1", "n2"], "read", 0)],
     "write takes": [("send", ["n1"], "write", 7)],

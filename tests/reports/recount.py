@@ -125,7 +125,7 @@ class Recount:
         return {call.sent["number"] for call in earlier} - {row[0] for row in read.result}
 
     def missing_at_end(self, *nodes):
-        reads = self.final("read", "txn", "statement", "books", "audit")
+        reads = self.final("read", "txn", "read_ledger", "books", "audit")
         return set().union(*(self.missed_by(read) for read in reads if read.node in nodes))
 
     def lost_writes(self):

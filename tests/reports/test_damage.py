@@ -15,13 +15,13 @@ from tests.reports.recount import Recount
 
 IN_CI = [
     "outbox/not-idempotent",
-    "outbox/mark-first",
+    "outbox/mark-before-send",
     "tcc/accepts-late-try",
     "two-phase-commit/no-retry",
     "paxos/learner-any",
 ]
 
-WITHOUT_DAMAGE = ["paxos/learner-any", "leader-workers/manual-auto", "raft-election/vote-counter"]
+WITHOUT_DAMAGE = ["paxos/learner-any", "leader-workers/ignores-manual-mode", "raft-election/vote-counter"]
 
 DUPLICATES = """
 duration = "1s"
@@ -94,13 +94,13 @@ def test_money_that_a_duplicate_created_can_be_spent_without_an_overdraft(simula
 @pytest.mark.thorough
 def test_expected_damage_has_no_tick_but_its_absence_has_one(simulate):
     thresholds = 'expect.thresholds=["stale-reads >= 1%", "lost-writes <= 0"]'
-    rows = summary_of(stored(simulate("primary-backup/reads-alone", overrides=[thresholds]))).rows
+    rows = summary_of(stored(simulate("primary-backup/local-reads", overrides=[thresholds]))).rows
     marks = {row.name: row.result for row in rows}
     assert (marks["stale-reads"], marks["lost-writes"]) == ("", "pass")
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("experiment", ["outbox/mark-first", "outbox/send-before-commit"])
+@pytest.mark.parametrize("experiment", ["outbox/mark-before-send", "outbox/send-before-commit"])
 def test_a_wrong_order_of_steps_does_no_damage_without_a_fault(simulate, experiment):
     run = simulate(experiment, overrides=["faults=[]", "system.options.reconcile_interval=100ms"])
     assert run.verdict == "pass", run.why

@@ -15,7 +15,7 @@ SINGLE = 'duration = "3s"\nsystem = { pattern = "single", nodes = 1 }\n'
 RARE_AUDITS = """duration = "8s"
 system.pattern = "transactional-message"
 workload.rate = 20
-faults = [{ kind = "crash", when = { failpoint = "participant.local:post" }, at = "2s", duration = "2s" }]
+faults = [{ kind = "crash", when = { failpoint = "participant.local-commit:post" }, at = "2s", duration = "2s" }]
 """
 
 PAUSED_LOAD = """workload.stages = [

@@ -10,8 +10,8 @@ from chaosctl.reports.timeline.facts import facts_of
 
 pytestmark = pytest.mark.thorough
 
-N1_STANDS = 'kind = "operator", command = "stand", target = "n1", at = "0.3s"'
-N3_STANDS = 'kind = "operator", command = "stand", target = "n3", at = "1s"'
+N1_STANDS = 'kind = "operator", command = "campaign", target = "n1", at = "0.3s"'
+N3_STANDS = 'kind = "operator", command = "campaign", target = "n3", at = "1s"'
 
 
 def experiment(system, *faults, duration="2s"):
@@ -30,7 +30,7 @@ def experiment(system, *faults, duration="2s"):
 )
 def test_only_a_failed_handover_is_reported(simulated, fault, has_failed):
     summary = summary_of(simulated(experiment('pattern = "raft", nodes = 3', N1_STANDS, N3_STANDS, fault)))
-    sentence = 'The leadership transfer at 1.000 s failed: n3 did not become leader after the command "stand".'
+    sentence = 'The leadership transfer at 1.000 s failed: n3 did not become leader after the command "campaign".'
     assert summary.reasons == ([sentence] if has_failed else [])
 
 

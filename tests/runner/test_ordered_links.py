@@ -178,7 +178,7 @@ def test_jitter_costs_raft_at_most_its_longest_round_trip_unless_it_reorders(sim
     system = { pattern = "raft", options = { election_timeout_min = "1s", election_timeout_max = "2s" } }
     network = { regions = { us = ["n1"], eu = ["n2", "n3"] }, round_trips.us.eu = "80ms", jitter = "5ms" }
     workload = { regions = ["us"], rate = 200, sticky = true, options = { reads = 0.0, keys = 200 } }
-    faults = [{ kind = "operator", command = "stand", target = "n1" }]
+    faults = [{ kind = "operator", command = "campaign", target = "n1" }]
     """
     without_order = dump(plan_of(text, overrides=["network.ordered=false"]).experiment)
 

@@ -135,7 +135,7 @@ def test_crash_may_lose_a_term_that_a_follower_has_only_seen(simulate):
     workload.rate = 20
     faults = [
         { kind = "crash", target = "n3", at = "400ms", restart_after = "400ms" },
-        { kind = "operator", command = "stand", target = ["n1", "n2"], at = "450ms", every = "60ms", count = 4 },
+        { kind = "operator", command = "campaign", target = ["n1", "n2"], at = "450ms", every = "60ms", count = 4 },
         { kind = "crash", at = "800ms", when = { event = "leader_seen", node = "n3" }, restart_after = "1ms" },
         { kind = "partition", shape = "isolate", target = "n3", at = "800ms", when = { event = "leader_seen" } },
     ]

@@ -159,7 +159,7 @@ def _readings_of(recording: Recording) -> Iterator[tuple[str, _BalanceReading]]:
                 pass
             case _, {"balance": balance}:
                 balances = {ONLY_ACCOUNT: balance}
-            case "statement", list(entries) if opening is not None:
+            case "read_ledger", list(entries) if opening is not None:
                 balances = {ONLY_ACCOUNT: opening + sum(change for _number, change in entries)}
             case "browse", {"item": item, "left": left}:
                 balances = {_item_account(item): sum(left.values())}

@@ -48,7 +48,7 @@ UNKNOWN_CAUSE = "untold"
 """The cause of an abort for which the node reported none."""
 
 ABORT_CAUSES = (
-    "business-refusal",
+    "business-rejection",
     "lock-timeout",
     "participant-timeout",
     "participant-error",
@@ -98,7 +98,7 @@ class AbortRate:
     `extra.type` names a cause, and `extra.transactions` counts its aborts. Transfers that an outbox's receiver rejected
     count too. The causes are:
 
-    - `business-refusal`: insufficient funds, or sold out.
+    - `business-rejection`: insufficient funds, or sold out.
     - `lock-timeout`: a wait for a lock took too long, as in a deadlock.
     - `participant-timeout`: a participant did not vote or respond in time.
     - `participant-error`: a participant's database reported an error.

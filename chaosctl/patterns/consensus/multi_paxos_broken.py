@@ -27,7 +27,7 @@ class FirstSlotOnly(LogProposer):
         }
 
 
-class LazyLease(LogProposer):
+class UngrantedLease(LogProposer):
     """Assumes that it has a lease while it is still requesting one. An isolated leader returns stale values."""
 
     violates = "linearizable"
@@ -40,5 +40,5 @@ class LazyLease(LogProposer):
 BROKEN: dict[str, type[Role]] = {
     "local-reads": ReadsItsCopy,
     "first-slot-only": FirstSlotOnly,
-    "lazy-lease": LazyLease,
+    "ungranted-lease": UngrantedLease,
 }

@@ -9,7 +9,7 @@ last such entry that it has, committed or not.
 The node that gets the command repeats it until a leader has answered, so the command outlives an election. A leader
 that is to be removed first hands over the lead (4.2.2), and its successor removes it.
 
-    operator --"stand"--> follower --HandOver--> leader: takes no more commands, sends its log --TimeoutNow--> follower
+    operator --"campaign"--> follower --HandOver--> leader: rejects commands, sends its log --TimeoutNow--> follower
 
 `Member` adds all this to the `Replica` of raft.py. raft_election.py cites "the thesis".
 """
@@ -104,16 +104,16 @@ class Member(Replica):
         self.members_index = 0  # Of the last entry with members.
         self.orders: dict[str, Change] = {}  # The unanswered commands of an operator, by their subject.
         self.successor: str | None = None  # The node to which this leader is handing over.
-        self.handover_term = 0  # The term for which a leader has asked this node to stand.
+        self.handover_term = 0  # The term for which a leader has asked this node to campaign.
         if self.log or self.options.spares:
             self.read_members()
 
-    operator_commands = {"stand": {}, "add": {"node": ()}, "remove": {"node": ()}}
+    operator_commands = {"campaign": {}, "add": {"node": ()}, "remove": {"node": ()}}
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
-        """Obey an operator: `stand` makes this node lead. `add` and `remove` change whether `node` is a member."""
-        if command == "stand":
-            await self.stand()
+        """Obey an operator: `campaign` makes this node lead. `add` and `remove` change whether `node` is a member."""
+        if command == "campaign":
+            await self.campaign()
         else:
             await self.repeat_until_answered(Change(subject=arguments["node"], is_member=command == "add"))
 
@@ -253,7 +253,7 @@ class Member(Replica):
 
     # Handing over the lead (3.10).
 
-    async def stand(self) -> None:
+    async def campaign(self) -> None:
         """Ask the leader to hand over. If none is in reach, start an election."""
         term = self.current_term
         if self.node_id not in self.voters:

@@ -5,7 +5,7 @@ from chaosctl.patterns.elections.bully import Member
 from chaosctl.patterns.elections.fencing import NoFencing
 
 
-class TieServes(Member):
+class HalfQuorum(Member):
     """Treats half of an even number of nodes as a majority. During a partition, both halves serve requests."""
 
     violates = "fencing"
@@ -28,4 +28,4 @@ class CountsVisible(Member):
         return 2 * len(members) > len(reachable)
 
 
-BROKEN: dict[str, type[Role]] = {"tie-serves": TieServes, "counts-visible": CountsVisible, "no-fencing": NoFencing}
+BROKEN: dict[str, type[Role]] = {"half-quorum": HalfQuorum, "counts-visible": CountsVisible, "no-fencing": NoFencing}

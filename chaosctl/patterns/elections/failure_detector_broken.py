@@ -18,7 +18,7 @@ class WaitsForFirstHeartbeat(Monitor):
         return suspicion
 
 
-class NeverForgives(Monitor):
+class SuspectsForever(Monitor):
     """Never withdraws a suspicion. After a pause, a running node stays suspected."""
 
     violates = "eventual-accuracy"
@@ -28,4 +28,4 @@ class NeverForgives(Monitor):
             await super().on_heartbeat(heartbeat)
 
 
-BROKEN: dict[str, type[Role]] = {"needs-to-meet": WaitsForFirstHeartbeat, "never-forgives": NeverForgives}
+BROKEN: dict[str, type[Role]] = {"needs-first-heartbeat": WaitsForFirstHeartbeat, "suspects-forever": SuspectsForever}

@@ -5,7 +5,7 @@ from chaosctl.node.role import Role
 from chaosctl.patterns.replication.primary_backup import Entries, Replicate, ReplicateOk, Server, View, newer_entries
 
 
-class ReadsAlone(Server):
+class LocalReads(Server):
     """Serves reads without contacting the backup. A stale primary returns stale values."""
 
     violates = "linearizable"
@@ -46,7 +46,7 @@ class AckBeforeReplication(Server):
         """Return at once."""
 
 
-class KeepsOldCopy(Server):
+class NoCatchUp(Server):
     """Rejoins as the backup without catching up. After the next failover, it returns stale values."""
 
     violates = "linearizable"
@@ -56,9 +56,9 @@ class KeepsOldCopy(Server):
 
 
 BROKEN: dict[str, type[Role]] = {
-    "reads-alone": ReadsAlone,
+    "local-reads": LocalReads,
     "no-fencing": NoFencing,
     "ack-before-fsync": AckBeforeFsync,
     "ack-before-replication": AckBeforeReplication,
-    "keeps-old-copy": KeepsOldCopy,
+    "no-catch-up": NoCatchUp,
 }

@@ -135,7 +135,7 @@ SINGLE = Pattern(
     tolerates=CRASH_RECOVERY,
     swarm={"workload.options.cas": [0.0, 0.2]},
     options=SingleOptions,
-    broken={"ack-before-fsync": AckBeforeFsync, "forgets-reads": ReadsUnsynced},
+    broken={"ack-before-fsync": AckBeforeFsync, "read-before-fsync": ReadsUnsynced},
     client_card=confirmed_writes,
     remedies={"with a replicated store": Remedy(["system.pattern=raft"])},
 )

@@ -34,7 +34,7 @@ class Cause(StrEnum):
     far as a pattern can tell them apart: a crashed, an isolated and a slow participant all look like a timeout.
     """
 
-    BUSINESS_REFUSAL = "business-refusal"
+    BUSINESS_REJECTION = "business-rejection"
     """Too little money, sold out, or more than an account may hold."""
     LOCK_TIMEOUT = "lock-timeout"
     """A row was locked for too long, for example in a deadlock."""
@@ -58,7 +58,7 @@ class Cause(StrEnum):
 CAUSE_BY_ERROR_CODE: dict[int, Cause] = {
     ErrorCode.TIMEOUT: Cause.PARTICIPANT_TIMEOUT,
     ErrorCode.TXN_CONFLICT: Cause.LOCK_TIMEOUT,
-    ErrorCode.ABORT: Cause.BUSINESS_REFUSAL,
+    ErrorCode.ABORT: Cause.BUSINESS_REJECTION,
 }
 
 
@@ -73,7 +73,7 @@ def error_code_of(cause: str) -> ErrorCode:
     Both codes say that nothing has changed. A business refusal is the correct answer of a healthy system. Any other
     abort means that the system could not serve the request, so it counts as an outage.
     """
-    return ErrorCode.ABORT if cause == Cause.BUSINESS_REFUSAL else ErrorCode.TEMPORARILY_UNAVAILABLE
+    return ErrorCode.ABORT if cause == Cause.BUSINESS_REJECTION else ErrorCode.TEMPORARILY_UNAVAILABLE
 
 
 # Events of all transaction patterns.

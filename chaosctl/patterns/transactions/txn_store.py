@@ -250,7 +250,7 @@ class Fractured(TxnStore):
                     self.copy[key] = changes[key]
 
 
-class StaleCopy(TxnStore):
+class StaleReplica(TxnStore):
     """Responds before its replica catches up. The response misses transactions that have already committed."""
 
     violates = "strict-serializable"
@@ -272,7 +272,7 @@ TXN_STORE = Pattern(
         "dirty-read": DirtyRead,
         "lost-update": LostUpdate,
         "fractured": Fractured,
-        "stale-copy": StaleCopy,
+        "stale-replica": StaleReplica,
     },
     tolerates=CRASH_RECOVERY,
     swarm={"workload.kind": ["txn-list-append", "txn-rw-register"]},

@@ -3,14 +3,14 @@
 It shows the cost of a split brain, in which two nodes both act as the primary. If both pay out, the account is
 overdrawn, or the entries of one side are lost.
 
-Each deposit or withdrawal is an *entry* with a unique number. The *statement* lists all entries in order, and an
+Each deposit or withdrawal is an *entry* with a unique number. The *ledger* lists all entries in order, and an
 entry's *index* is its position there, which a node returns as "place".
 
-    operation  value                        result
-    deposit    {"number": 7, "amount": 10}  the same, with its "index" and the new "balance"
-    withdraw   {"number": 8, "amount": 5}   likewise
-    balance    null                         {"index": ..., "balance": ...}
-    statement  null                         [[7, 10], [8, -5]], pairs of number and signed amount
+    operation    value                        result
+    deposit      {"number": 7, "amount": 10}  the same, with its "index" and the new "balance"
+    withdraw     {"number": 8, "amount": 5}   likewise
+    balance      null                         {"index": ..., "balance": ...}
+    read_ledger  null                         [[7, 10], [8, -5]], pairs of number and signed amount
 """
 
 from itertools import count
@@ -19,7 +19,7 @@ from typing import Any, ClassVar
 
 from chaosctl.node.pattern import Amount
 from chaosctl.runner.workloads.workload import (
-    BUSINESS_REFUSAL,
+    BUSINESS_REJECTION,
     Body,
     Invocation,
     Outcome,
@@ -33,7 +33,7 @@ from chaosctl.runner.workloads.workload import (
 MAX_AMOUNT = 20
 """The highest amount of a deposit or a withdrawal. The lowest is 1."""
 
-READS = frozenset({"balance", "statement"})
+READS = frozenset({"balance", "read_ledger"})
 """The operations that take no amount and change nothing."""
 
 
@@ -55,21 +55,21 @@ class AccountOptions(WorkloadOptions, frozen=True):
             "balance": self.reads,
             "deposit": self.deposits,
             "withdraw": 1 - self.reads - self.deposits,
-            "statement": 0,
+            "read_ledger": 0,
         }
 
 
 class Account(Workload):
     """Clients `deposit` and `withdraw`, and query the `balance`. Each account entry has a unique number.
 
-    The response contains the position in the statement. A withdrawal fails if the balance is too low. At the end,
-    clients request the whole statement from every node.
+    The response contains the position in the ledger. A withdrawal fails if the balance is too low. At the end,
+    clients request the whole ledger from every node.
     """
 
     Options = AccountOptions
     options: AccountOptions
-    operations = ("deposit", "withdraw", "balance", "statement")
-    refusals: ClassVar[Refusals] = {"withdraw": BUSINESS_REFUSAL}
+    operations = ("deposit", "withdraw", "balance", "read_ledger")
+    refusals: ClassVar[Refusals] = {"withdraw": BUSINESS_REJECTION}
     exhaustible = frozenset({"withdraw"})
     read_only = READS
 
@@ -77,7 +77,7 @@ class Account(Workload):
         self._next_number = count(1)
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        """Return a read of the balance, a deposit or a withdrawal. Only the final reads ask for the statement."""
+        """Return a read of the balance, a deposit or a withdrawal. Only the final reads ask for the ledger."""
         roll = random.random()
         if roll < self.options.reads:
             return Invocation("balance")
@@ -111,8 +111,8 @@ class Account(Workload):
         return {"type": "book", "number": invocation.value["number"], "amount": sign * invocation.value["amount"]}
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:
-        """Return a statement as [number, amount] pairs. Other results get the entry's position and the balance."""
-        if invocation.f == "statement":
+        """Return a ledger as [number, amount] pairs. Other results get the entry's position and the balance."""
+        if invocation.f == "read_ledger":
             return Outcome("ok", [[require_int(number), require_int(amount)] for number, amount in reply["entries"]])
         entry = {"index": require_int(reply["place"]), "balance": require_int(reply["balance"])}
         if invocation.f == "balance":
@@ -120,7 +120,7 @@ class Account(Workload):
         return Outcome("ok", invocation.value | entry)
 
     def final(self) -> list[Invocation]:
-        return [Invocation("statement", node=node, final=True) for node in self.nodes]
+        return [Invocation("read_ledger", node=node, final=True) for node in self.nodes]
 
     def _new_entry(self, f: str, amount: int) -> Invocation:
         return Invocation(f, {"number": next(self._next_number), "amount": amount})

@@ -24,7 +24,7 @@ import msgspec
 
 from chaosctl.node.pattern import MAX_COUNT, Amount
 from chaosctl.runner.workloads.workload import (
-    BUSINESS_REFUSAL,
+    BUSINESS_REJECTION,
     Body,
     Count,
     Invocation,
@@ -121,7 +121,7 @@ class Bank(AuditedWorkload):
     Options = BankOptions
     options: BankOptions
     operations = ("transfer", "audit")
-    refusals: ClassVar[Refusals] = {"transfer": BUSINESS_REFUSAL}
+    refusals: ClassVar[Refusals] = {"transfer": BUSINESS_REJECTION}
     settle = 1.0
 
     def __post_init__(self) -> None:
@@ -212,7 +212,7 @@ class OrderWorkload(AuditedWorkload):
     Options = OrderOptions
     options: OrderOptions
     operations = ("buy", "audit")
-    refusals: ClassVar[Refusals] = {"buy": BUSINESS_REFUSAL}
+    refusals: ClassVar[Refusals] = {"buy": BUSINESS_REJECTION}
     exhaustible = frozenset({"buy"})  # Once stock or money is used up, a healthy system refuses every order.
 
     def next(self, client: int, random: Random) -> Invocation | None:

@@ -16,7 +16,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.runner.workloads.workload import (
-    BUSINESS_REFUSAL,
+    BUSINESS_REJECTION,
     Body,
     Count,
     Invocation,
@@ -66,7 +66,7 @@ class Shop(Workload):
     Options = ShopOptions
     options: ShopOptions
     operations = ("browse", "order", "track", *FINAL_READ_ROLES)
-    refusals: ClassVar[Refusals] = {"order": BUSINESS_REFUSAL}
+    refusals: ClassVar[Refusals] = {"order": BUSINESS_REJECTION}
     exhaustible = frozenset({"order"})  # Once the items are sold out, a healthy shop refuses every order.
     key_field = "item"
     read_only = frozenset({"browse", "track", *FINAL_READ_ROLES})

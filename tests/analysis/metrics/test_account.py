@@ -20,10 +20,10 @@ def test_account_metrics_count_acknowledged_entries():
     withdraw(run, at_ms=100, number=1, amount=60, place=1)
     withdraw(run, at_ms=200, number=2, amount=30, place=2)
     withdraw(run, at_ms=300, number=3, amount=50, place=2)
-    run.call(FINAL_READ_MS, 5, f="statement", value=[[1, -60], [3, -50]], final=True)
+    run.call(FINAL_READ_MS, 5, f="read_ledger", value=[[1, -60], [3, -50]], final=True)
 
     assert run.value("conflicting-writes") == 2  # Entries 2 and 3 have one place.
-    assert run.value("lost-writes") == 1  # The statement lacks entry 2.
+    assert run.value("lost-writes") == 1  # The ledger lacks entry 2.
     assert run.value("overdraft") == 60 + 30 + 50 - 100
 
 

@@ -93,7 +93,7 @@ def test_operations_that_move_during_the_first_election_add_no_latency(simulate)
         system.pattern = "raft"
         network = { regions = { us = ["n1"], eu = ["n2", "n3"] }, round_trips = { us.eu = "80ms" } }
         workload = { regions = ["us"], rate = 50, options = { reads = 0.0 } }
-        faults = [{ kind = "operator", command = "stand", target = "n1" }]
+        faults = [{ kind = "operator", command = "campaign", target = "n1" }]
     """)
     assert any(row.refused_by for row in run.finished.recording.operations)
     assert 80 < run.metric("latency-max") < 90

@@ -25,12 +25,12 @@ def test_throughput_counts_successes_in_the_phase_in_which_they_complete():
 def test_throughput_leaves_the_startup_out_once(commands_ms):
     run = RunBuilder().call(0, 10, UNAVAILABLE).call(1990, 10)
     for at_ms in commands_ms:
-        run.fault(at_ms, at_ms, "operator", keys={"command": "stand"})
+        run.fault(at_ms, at_ms, "operator", keys={"command": "campaign"})
     assert claims_by_phase(run, "throughput") == [1 / 6, None, None, 1 / 8]
 
 
 def test_a_phase_that_was_all_startup_has_no_throughput():
-    run = RunBuilder().fault(500, 500, "operator", keys={"command": "stand"}).call(0, 10, UNAVAILABLE).call(490, 10)
+    run = RunBuilder().fault(500, 500, "operator", keys={"command": "campaign"}).call(0, 10, UNAVAILABLE).call(490, 10)
     assert claim(run, "throughput", phase="before") is None
 
 

@@ -80,7 +80,7 @@ def shares_by_cause(run):
         ([("presumed", "abort", "coordinator-recovery"), ("decided", "commit", "")], None),  # The decision counts.
         ([("heuristic_decision", "abort", "heuristic-decision"), ("decided", "commit", "")], None),
         ([("heuristic_decision", "abort", "heuristic-decision"), ("presumed", "abort", "x")], "heuristic-decision"),
-        ([("decided", "commit", ""), ("refused", "", "business-refusal")], "business-refusal"),  # Compensated.
+        ([("decided", "commit", ""), ("refused", "", "business-rejection")], "business-rejection"),  # Compensated.
         ([("decided", "abort", None)], "untold"),
     ],
 )

@@ -182,7 +182,7 @@ def test_an_accepted_loss_excuses_no_violation_on_another_key():
     """The broken primary serves a stale read of key 1, and its disk loses a write to key 0."""
     file = Path("two-bugs.toml")
     file.write_text("""duration = "3s"
-system = { pattern = "primary-backup", broken = "reads-alone" }
+system = { pattern = "primary-backup", broken = "local-reads" }
 expect.thresholds = ["lost-writes <= 5"]
 workload.script = [
   { at = "100ms", node = "n1", f = "write", value = [1, 1] },

@@ -13,8 +13,8 @@ workload.rate = 30
 """
 
 
-def stand(node, at):
-    return {"kind": "operator", "command": "stand", "target": node, "at": at}
+def campaign(node, at):
+    return {"kind": "operator", "command": "campaign", "target": node, "at": at}
 
 
 def change(command, node, at):
@@ -28,7 +28,7 @@ def crash(node, at, **keys):
 @pytest.fixture
 def operate(simulate):
     def run(*faults, overrides=()):
-        return simulate(CLUSTER, overrides=[with_faults(stand("n1", "0s"), *faults), *overrides])
+        return simulate(CLUSTER, overrides=[with_faults(campaign("n1", "0s"), *faults), *overrides])
 
     return run
 
@@ -61,14 +61,14 @@ def test_a_node_that_cannot_catch_up_gets_no_vote_and_the_run_says_so(operate):
 
 @pytest.mark.thorough
 def test_a_handover_under_load_needs_no_timeout(operate):
-    run = operate(stand("n3", "1s"), overrides=["workload.rate=400", "system.options.election_timeout_min=1s"])
+    run = operate(campaign("n3", "1s"), overrides=["workload.rate=400", "system.options.election_timeout_min=1s"])
     assert [event["node"] for event in run.events("became_leader")] == ["n1", "n3"]
     assert run.metric("downtime") < 0.1
 
 
 def test_without_a_leader_a_node_stands_at_once(operate):
     overrides = ["system.options.election_timeout_min=5s", "system.options.check_quorum=false"]
-    run = operate(crash("n1", "1s"), stand("n3", "1200ms"), overrides=overrides)
+    run = operate(crash("n1", "1s"), campaign("n3", "1200ms"), overrides=overrides)
     assert [event["node"] for event in run.events("became_leader")] == ["n1", "n3"]
 
 
@@ -81,7 +81,7 @@ def test_an_emptied_follower_is_refilled(operate):
 @pytest.mark.parametrize("load", ["rate = 60", 'rate = 60, arrivals = "poisson"', "clients = 5"])
 def test_a_node_has_clients_only_while_it_is_a_member(simulate, load):
     text = CLUSTER.replace("workload.rate = 30", f'workload = {{ {load} }}\nnetwork.latency = "10ms"')
-    faults = with_faults(stand("n1", "0s"), change("add", "n4", "500ms"), change("remove", "n3", "1s"))
+    faults = with_faults(campaign("n1", "0s"), change("add", "n4", "500ms"), change("remove", "n3", "1s"))
     recording = simulate(text, overrides=[faults, "duration=1500ms"]).finished.recording
     commits = [row for row in recording.events if row.event == "members_committed"]
     added_ns = min(row.time for row in commits if "n4" in row.fields["members"])
@@ -97,5 +97,5 @@ def test_a_node_has_clients_only_while_it_is_a_member(simulate, load):
 
 def test_the_only_client_moves_to_a_member_when_its_node_is_removed(simulate):
     text = CLUSTER.replace("workload.rate = 30", 'workload.clients = 1\nnetwork.latency = "10ms"')
-    run = simulate(text, overrides=[with_faults(stand("n2", "0s"), change("remove", "n1", "300ms"))])
+    run = simulate(text, overrides=[with_faults(campaign("n2", "0s"), change("remove", "n1", "300ms"))])
     assert {call.node for call in workload_calls(run.finished.recording) if 2e9 < call.due_ns < 3e9} == {"n2"}

@@ -49,7 +49,7 @@ node = "n1"
 f = "who-leads"
 """
 CRASH_OF_N5 = {"kind": "crash", "target": "n5", "at": "100ms"}
-CANDIDACY_OF_N1 = {"kind": "operator", "command": "stand", "target": "n1", "at": "200ms"}
+CANDIDACY_OF_N1 = {"kind": "operator", "command": "campaign", "target": "n1", "at": "200ms"}
 
 
 async def start_voter(options: RaftOptions = PLAIN) -> tuple[Voter, FakeCalls]:

@@ -18,11 +18,11 @@ def abort_rates_by_cause(run, phase="all"):
 @pytest.mark.parametrize(
     ("experiment", "cause", "overrides"),
     [
-        ("two-phase-commit/order", "business-refusal", []),
-        ("tcc/order", "business-refusal", []),
-        ("saga/compensation", "business-refusal", []),
-        ("outbox/compensation", "business-refusal", []),
-        ("transactional-message/no-fault", "business-refusal", ["system.options.balance=5"]),
+        ("two-phase-commit/order", "business-rejection", []),
+        ("tcc/order", "business-rejection", []),
+        ("saga/compensation", "business-rejection", []),
+        ("outbox/compensation", "business-rejection", []),
+        ("transactional-message/no-fault", "business-rejection", ["system.options.balance=5"]),
         ("two-phase-commit/lock-wait", "lock-timeout", []),
         ("two-phase-commit/late-votes", "participant-timeout", ["system.options.lock_timeout='500ms'"]),
         ("tcc/late-try", "participant-timeout", []),
@@ -43,7 +43,7 @@ def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate
     assert abort_rates_by_cause(run) == {cause: pytest.approx(run.metric("abort-rate"))}
     assert not run.violated, run.why
     client_errors = {row.error[0] for row in run.finished.recording.operations if row.type == "fail" and not row.final}
-    if cause == "business-refusal":
+    if cause == "business-rejection":
         assert client_errors == {"abort"}
     else:
         assert client_errors <= {"temporarily-unavailable", "connection-refused"}  # The latter is a crash.

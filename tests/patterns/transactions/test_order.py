@@ -68,7 +68,7 @@ def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
             ("saga", "not-idempotent", "idempotency"),
             ("saga", "unlogged-begin", "eventual-atomicity"),
             ("outbox", "not-idempotent", "idempotency"),
-            ("outbox", "mark-first", "reconciliation"),
+            ("outbox", "mark-before-send", "reconciliation"),
             ("outbox", "no-compensation", "eventual-atomicity"),
             ("transactional-message", "not-idempotent", "idempotency"),
             ("transactional-message", "no-check-back", "no-stuck-messages"),

@@ -172,7 +172,7 @@ def test_a_broker_that_gives_up_loses_a_committed_message_after_its_last_check_b
 
 @pytest.mark.parametrize(("max_checks", "outage"), [(0, "15s"), (15, "5s"), (1, "30ms")])
 def test_no_message_is_lost_if_the_producer_is_back_for_the_last_check_back(simulate, max_checks, outage):
-    crash = with_faults(crash_at("n2/participant.local:post", restart_after=outage))
+    crash = with_faults(crash_at("n2/participant.local-commit:post", restart_after=outage))
     run = simulate(
         "transactional-message/broker-gives-up", overrides=[crash, f"system.options.max_checks={max_checks}"]
     )

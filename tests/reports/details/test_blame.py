@@ -59,7 +59,7 @@ def test_a_failure_that_needs_no_fault_says_so(proven):
 def test_each_of_several_needed_faults_is_a_cause(proven):
     """Nothing that n1 sends to n3 matters to the bug, but the messages in the other direction do."""
     blame = blame_of(proven("paxos/accept-any"))
-    assert names(blame.causes) == ["n1-and-n3-do-not-hear-each-other", "the-accept-of-n1-is-late"]
+    assert names(blame.causes) == ["drop-n1-to-n3", "delay-accept-of-n1"]
 
 
 def test_faults_of_which_either_is_enough_are_followed_by_then(proven):

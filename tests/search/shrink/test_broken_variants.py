@@ -23,7 +23,7 @@ pytestmark = pytest.mark.conformance
 
 SAMPLE = [
     "bully/counts-visible",
-    "failure-detector/never-forgives",
+    "failure-detector/suspects-forever",
     "leader-workers/no-fencing",
     "lease/no-fencing",
     "transactional-message/default-commit",
@@ -34,8 +34,8 @@ SAMPLE = [
     "outbox/not-idempotent",
     "paxos/own-value",
     "primary-backup/ack-before-replication",
-    "primary-backup/keeps-old-copy",
-    "primary-backup/reads-alone",
+    "primary-backup/no-catch-up",
+    "primary-backup/local-reads",
     "quorum-register/local-timestamp",
     "raft/append-unsynced",
     "raft-election/half-quorum",

@@ -51,7 +51,7 @@ class NoSpuriousAborts:
     needs = (Sent("transfer", "buy"), Reportable("decided"))
 
     def judge(self, recording: Recording) -> CheckResult:
-        refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
+        refusals = [event for event in events_of(recording, Decided) if event.cause == "business-rejection"]
         damage = events_of(recording, Damaged)
         if refusals and (damage or nodes_with_disk_loss(recording)):
             # A node that lost a deposit is right to refuse a withdrawal. Other checks judge the loss itself, so this

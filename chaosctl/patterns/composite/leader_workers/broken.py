@@ -60,6 +60,6 @@ class NoFencing(Worker):
 BROKEN: dict[str, type[Role]] = {
     "volatile-tasks": TableInMemory,
     "not-idempotent": NotIdempotent,
-    "manual-auto": SwitchesByItself,
+    "ignores-manual-mode": SwitchesByItself,
     "no-fencing": NoFencing,
 }

@@ -48,6 +48,6 @@ class KeepsTheMoney(Participant):
 BROKEN: dict[str, type[Role]] = {
     "send-before-commit": SendsBeforeCommit,
     "not-idempotent": NotIdempotent,
-    "mark-first": MarksFirst,
+    "mark-before-send": MarksFirst,
     "no-compensation": KeepsTheMoney,
 }

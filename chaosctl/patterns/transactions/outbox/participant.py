@@ -2,9 +2,9 @@
 
 A transfer from an account on n1 to an account on n2 takes three local transactions:
 
-    n1  "local"    takes the money, and puts the message into `outbox/`
-    n2  "consume"  adds the money, and puts a receipt into `inbox/`
-    n1  "mark"     moves the confirmed message from `outbox/` to `sent/`
+    n1  "local-commit"  takes the money, and puts the message into `outbox/`
+    n2  "consume"       adds the money, and puts a receipt into `inbox/`
+    n1  "mark-sent"     moves the confirmed message from `outbox/` to `sent/`
 
 After a crash between two of them, the relay sends the message again, and the receipt prevents a second effect.
 
@@ -154,7 +154,7 @@ class Participant(Role[OutboxOptions]):
         own_step, *later_steps = forward.steps
         legs = {account: change for step in forward.steps for account, change in step.items()}
         # A transfer within one shard produces no message, so a fault that aims at the producer must not hit it.
-        async with self.database.transaction("local" if later_steps else "one-shard") as transaction:
+        async with self.database.transaction("local-commit" if later_steps else "one-shard") as transaction:
             answer: Answer | None = await transaction.get(f"done/{forward.gid}", Answer)
             if answer is not None:
                 return answer  # The request came twice.
@@ -279,7 +279,7 @@ class Participant(Role[OutboxOptions]):
             if message.undo and await accounts.find_objection(transaction, effects, self.options.max_balance):
                 await transaction.put(f"inbox/{message.gid}", Receipt(sender, message, StepOutcome.REFUSED, {}))
                 await self.compensate(transaction, message)
-                self.emit(StepRefused(gid=message.delivery_name(), cause=Cause.BUSINESS_REFUSAL), durable=True)
+                self.emit(StepRefused(gid=message.delivery_name(), cause=Cause.BUSINESS_REJECTION), durable=True)
                 return
             await transaction.put(f"inbox/{message.gid}", Receipt(sender, message, StepOutcome.CREDITED, effects))
             await accounts.apply_effects(transaction, effects)
@@ -317,7 +317,7 @@ class Participant(Role[OutboxOptions]):
 
         A confirmation may come so late that the message is parked already, or come twice and find nothing to move.
         """
-        async with self.database.transaction("mark") as transaction:
+        async with self.database.transaction("mark-sent") as transaction:
             message: OutboxMessage | None = await transaction.get(f"outbox/{gid}", OutboxMessage)
             message = message or await transaction.get(f"parked/{gid}", OutboxMessage)
             if message is not None:

@@ -1,6 +1,6 @@
 """Checks of a replicated account.
 
-Each deposit or withdrawal is a numbered entry. A statement is a node's final list of entries, each as [number,
+Each deposit or withdrawal is a numbered entry. A ledger is a node's final list of entries, each as [number,
 signed amount]. The place of an entry is its position in that list, from 1.
 
 Each event is written as `node event field=value`. `@100` sets its time in ms.
@@ -13,7 +13,7 @@ from tests.analysis.checks.recording_builder import END_MS, RecordingBuilder
 STEP_MS = 100
 
 
-def parse_account(operations: str, *statements: list[list[int]], events: str = "") -> RecordingBuilder:
+def parse_account(operations: str, *ledgers: list[list[int]], events: str = "") -> RecordingBuilder:
     """Parse consecutive operations on an account that opens with 100, and add the final ledgers.
 
     1:+20>3/120  entry 1 deposits 20; the answer is position 3 and balance 120
@@ -36,8 +36,8 @@ def parse_account(operations: str, *statements: list[list[int]], events: str = "
             run.call(f, start_ms, end_ms, value=value, result=(value or {}) | {"index": place, "balance": balance})
         else:
             run.call(f, start_ms, end_ms, f"fail:{error}" if error else "info", value=value)
-    for at_ms, entries in enumerate(statements, start=END_MS):
-        run.call("statement", at_ms, at_ms + 0.5, result=entries, final=True)
+    for at_ms, entries in enumerate(ledgers, start=END_MS):
+        run.call("read_ledger", at_ms, at_ms + 0.5, result=entries, final=True)
     return run
 
 
@@ -50,7 +50,7 @@ def parse_request(text: str) -> tuple[str, dict[str, int] | None]:
 
 
 @pytest.mark.parametrize(
-    ("operations", "statements", "verdict"),
+    ("operations", "ledgers", "verdict"),
     [
         ("1:+20>1/120 2:-5>2/115", [[[1, 20], [2, -5]]], "pass"),
         ("1:+20>1/120 2:-5>2/115", [[[1, 20]]], "fail"),  # Lost.
@@ -61,8 +61,8 @@ def parse_request(text: str) -> tuple[str, dict[str, int] | None]:
         ("2:-5?", [[]], "unknown"),
     ],
 )
-def test_acknowledged_entries_are_in_every_statement(operations, statements, verdict):
-    assert parse_account(operations, *statements).check("durability").result == verdict
+def test_acknowledged_entries_are_in_every_ledger(operations, ledgers, verdict):
+    assert parse_account(operations, *ledgers).check("durability").result == verdict
 
 
 def test_loss_evidence_names_the_nodes():
@@ -101,14 +101,14 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
 
 
 @pytest.mark.parametrize(
-    ("operations", "statements", "verdict"),
+    ("operations", "ledgers", "verdict"),
     [
         ("1:+20>1/120 =>1/120 2:-5>2/115", [[[1, 20], [2, -5]]], "pass"),
         ("1:+20>2/115 &2:-5>1/95", [[[2, -5], [1, 20]]], "pass"),  # Concurrent entries.
         ("1:+20>2/115 2:-5>1/95", [[[2, -5], [1, 20]]], "fail"),  # Against the real-time order.
         ("1:+20>1/120 =>0/100", [[[1, 20]]], "fail"),  # A stale balance.
         ("1:+20>1/120", [[[1, 19]]], "fail"),  # Kept, with another amount.
-        ("1:+20>1/120 2:-5>2/115", [[[1, 20], [2, -6]]], "fail"),  # Another balance than the statement's.
+        ("1:+20>1/120 2:-5>2/115", [[[1, 20], [2, -6]]], "fail"),  # Another balance than the ledger's.
         ("1:+20>1/120", [[[1, 20], [1, 20]]], "fail"),  # Applied twice.
         ("1:+20>1/120 2:-5!abort", [[[1, 20], [2, -5]]], "fail"),  # Refused, but applied.
         ("1:+20>1/120 2:-5?", [[[1, 20], [2, -5]]], "pass"),
@@ -120,8 +120,8 @@ def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
         ("1:+20>1/120", [], "unknown"),
     ],
 )
-def test_statement_explains_every_answer(operations, statements, verdict):
-    assert parse_account(operations, *statements).check("linearizable-ledger").result == verdict
+def test_ledger_explains_every_answer(operations, ledgers, verdict):
+    assert parse_account(operations, *ledgers).check("linearizable-ledger").result == verdict
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ OPTIONS = {"accounts": 3, "balance": 100}
 SENT_MS = 400
 REFUSED_MS = 500
 ANSWERED_MS = 600
-REFUSED = f'@{REFUSED_MS} n1 decided gid=c1-1 decision=abort cause="business-refusal"'
+REFUSED = f'@{REFUSED_MS} n1 decided gid=c1-1 decision=abort cause="business-rejection"'
 RESERVED = 'n2 prepared gid=g effects={"a0":-60}'
 DEBITED = f"{RESERVED}; n2 committed gid=g"
 
@@ -45,7 +45,7 @@ def judge_refusal(events: str, amount: int, extra_fields: dict | None = None, **
         (f"{REFUSED}; @550 {DEBITED}", 41, "fail"),  # Debited after the refusal.
         (f"@100 {RESERVED}; {REFUSED}", 41, "pass"),  # Reserved money is unavailable.
         (f"@100 {RESERVED}; n2 aborted gid=g; {REFUSED}", 41, "fail"),  # The reservation was released.
-        (REFUSED.replace("business-refusal", "lock-timeout"), 1, "pass"),
+        (REFUSED.replace("business-rejection", "lock-timeout"), 1, "pass"),
         (f"!n2 started lost_syncs=1; {REFUSED}", 1, "pass"),  # The balance is unknown after data loss.
     ],
 )
