@@ -213,7 +213,7 @@ class FaultTable(TableModel):
     def is_failover(self) -> bool:
         return self.awaited_leadership() == FAILOVER
 
-    def is_clean_stop(self) -> bool:
+    def is_graceful_shutdown(self) -> bool:
         """Return whether the fault shuts its target down gracefully, as a deployment does."""
         return False
 

@@ -1,4 +1,4 @@
-"""The report and the metric tell the requests that a clean stop has dropped from the connections that it refused."""
+"""The report and the metric tell the requests that a graceful shutdown has dropped from the connections that it refused."""
 
 import pytest
 
@@ -51,5 +51,5 @@ def test_a_baseline_keeps_the_dropped_requests():
     assert [loss.value for loss in losses if loss.key.metric == "dropped-requests"] == [2]
 
 
-def test_a_slow_clean_stop_is_no_exit_of_the_nodes_own():
+def test_a_slow_graceful_shutdown_is_no_exit_of_the_nodes_own():
     assert own_exits(stopped(0).recording) == []

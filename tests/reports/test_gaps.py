@@ -12,7 +12,7 @@ def service(node_count):
 
 def test_one_crash_leaves_all_other_kinds():
     gaps = largest_gaps(service(3).fault(1000, 2000, targets=["n1"]).recording)
-    assert gaps == "Gaps: no partition, clean stop, power cut, pause or delay; no failover was observed."
+    assert gaps == "Gaps: no partition, graceful shutdown, power cut, pause or delay; no failover was observed."
 
 
 def test_a_single_node_lacks_neither_partitions_nor_a_failover():

@@ -151,7 +151,7 @@ def test_a_promise_is_advised_only_if_it_would_make_the_run_right(judged, operat
 
 
 @pytest.mark.parametrize(("kept", "promise"), [(3, "saves-at-stop"), (1, "no-durability")])
-def test_saving_at_a_stop_is_advised_only_if_a_clean_stop_has_kept_the_data(judged, kept, promise):
+def test_saving_at_a_stop_is_advised_only_if_a_graceful_shutdown_has_kept_the_data(judged, kept, promise):
     builder = history(service(), f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; end n1 r1; end n2 r1")
     builder.call(50, 5, f="write", value=[1, 1]).call(7000, 5, f="write", value=[1, 3]).call(9000, 5, value=[1, kept])
     for number, node in enumerate(NODES):

@@ -18,7 +18,7 @@ from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
 from chaosctl.recording.event_types.runner import FileStepSeen
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.crash_points.chain import CLEAN_STOP, CrashChain, PlannedCrash, faults_of
+from chaosctl.services.crash_points.chain import GRACEFUL_SHUTDOWN, CrashChain, PlannedCrash, faults_of
 from chaosctl.services.crash_points.coverage import PointCoverage
 from chaosctl.services.crash_points.file_names import FileNames
 from chaosctl.services.crash_points.points import CrashCase, CrashPoint
@@ -179,7 +179,7 @@ def test_each_tear_and_the_last_trial_are_followed_by_a_second_start_in_their_ow
     trials = [
         CrashChain("n1", crashes=(PlannedCrash(unlink),)),
         CrashChain("n1", crashes=(PlannedCrash(tear),), is_power_cut=True),
-        CrashChain("n1", crashes=(CLEAN_STOP, PlannedCrash(stop_tear)), is_power_cut=True),
+        CrashChain("n1", crashes=(GRACEFUL_SHUTDOWN, PlannedCrash(stop_tear)), is_power_cut=True),
         CrashChain("n1", crashes=(PlannedCrash(unlink),)),
     ]
     parts = []
@@ -282,7 +282,7 @@ def test_the_default_plan_names_a_missing_fsync_of_the_directory():
 
 @pytest.mark.processes
 @pytest.mark.conformance
-def test_the_default_plan_finds_a_clean_stop_that_forgets_data():
+def test_the_default_plan_finds_a_graceful_shutdown_that_forgets_data():
     handler = "import signal; signal.signal(signal.SIGTERM, lambda *_: (values.clear(), take_snapshot(), os._exit(0)))"
     exit_code, screen = chaosctl("run", store_with("host, port =", f"{handler}\nhost, port ="))
     assert exit_code == 1

@@ -17,7 +17,7 @@ from chaosctl.support.units import END_OF_TIME
 
 
 class Drain(NamedTuple):
-    """One clean stop of one node."""
+    """One graceful shutdown of one node."""
 
     node: str
     start_ns: int
@@ -34,7 +34,7 @@ class Drain(NamedTuple):
 
 @cached_per_recording
 def drains_of(recording: Recording) -> list[Drain]:
-    """Return the clean stops that have ended, and during which no other node was stopped or killed.
+    """Return the graceful shutdowns that have ended, and during which no other node was stopped or killed.
 
     If nodes stop together, a request may fail for lack of a peer, however well its own node drains.
     """

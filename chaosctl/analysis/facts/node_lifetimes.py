@@ -120,7 +120,7 @@ def nodes_with_disk_loss(recording: Recording) -> set[str]:
 
 
 def own_exits(recording: Recording) -> list[Exited]:
-    """Return the exits that no crash or clean stop caused: a node gave up after a disk error, or has a bug."""
+    """Return the exits that no crash or graceful shutdown caused: a node gave up after a disk error, or has a bug."""
     crashes = defaultdict(list)
     for fault in Phases.of(recording).faults:
         if not fault.row.is_crash_start:

@@ -1,4 +1,4 @@
-"""What a clean stop of a real program costs the requests that it is working on."""
+"""What a graceful shutdown of a real program costs the requests that it is working on."""
 
 from typing import ClassVar
 

@@ -137,7 +137,7 @@ def _missing_kinds(recording: Recording) -> list[str]:
     is_covered = {
         "crash": "crash" in stops or "power cut" in stops,
         "partition": any(isinstance(fault, Partition) for fault in faults),
-        "clean stop": "clean stop" in stops,
+        "graceful shutdown": "graceful shutdown" in stops,
         "power cut": "power cut" in stops,
         "pause": any(isinstance(fault, Pause) for fault in faults),
         "delay": any(isinstance(fault, Delay) for fault in faults),

@@ -109,7 +109,7 @@ class Notes:
         style = row.fault.lifeline_notes
         if style and self._hits_only_nodes(fault):
             events = [event.row for event in self._excerpt.logs.events]
-            words = "SIGTERM" if row.fault.is_clean_stop() else style.start_words
+            words = "SIGTERM" if row.fault.is_graceful_shutdown() else style.start_words
             text = printable(words + circumstances_of(row, events))
             return Note(time_ns=row.time, lifelines=tuple(fault.row.targets), text=text, kind=style.sign, rank=rank)
 

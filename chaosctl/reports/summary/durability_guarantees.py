@@ -60,25 +60,27 @@ def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckRes
         if action_behind(cause, recording):
             return ""  # The crash may only have brought out the damage of an administrator's action.
         crashes.append(cause.row.fault)
-    if all(crash.is_clean_stop() for crash in crashes):
-        return ""  # Only clean stops did damage. The data has survived each kill, so the design means to keep it.
+    if all(crash.is_graceful_shutdown() for crash in crashes):
+        return (
+            ""  # Only graceful shutdowns did damage. The data has survived each kill, so the design means to keep it.
+        )
     return _strictest_promise(recording, crashes)
 
 
 def _strictest_promise(recording: Recording, crashes: list[Crash]) -> str:
     if all(crash.disk == POWER_CUT for crash in crashes):
         return "no-fsync"
-    return "saves-at-stop" if _has_clean_stop_kept_data(recording) else "no-durability"
+    return "saves-at-stop" if _has_graceful_shutdown_kept_data(recording) else "no-durability"
 
 
-def _has_clean_stop_kept_data(recording: Recording) -> bool:
+def _has_graceful_shutdown_kept_data(recording: Recording) -> bool:
     """Return whether all nodes stopped cleanly after the last kill, and kept the writes since that kill's step."""
     steps = [step for step in recorded_steps(recording) if step.faults[-1].row.is_crash_start]
     losses = losses_of(recording)
     if len(steps) < 2 or not losses:
         return False
     previous, stop = steps[-2], steps[-1].faults[-1].row
-    if not stop.fault.is_clean_stop() or set(stop.targets) != set(recording.info.nodes):
+    if not stop.fault.is_graceful_shutdown() or set(stop.targets) != set(recording.info.nodes):
         return False
     return all(loss.write.ended_ns < previous.end.time for loss in losses)
 

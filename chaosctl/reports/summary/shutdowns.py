@@ -1,7 +1,7 @@
 """Sentences and rows about what happened when chaosctl stopped real programs.
 
-A *clean stop* sends SIGTERM, as a deployment of a new version does. We tell what such stops cost the clients, and which
-programs ignored the signal.
+A *graceful shutdown* sends SIGTERM, as a deployment of a new version does. We tell what such stops cost the clients,
+and which programs ignored the signal.
 
 A *step* is a group of faults after which the run waits for the system to recover.
 """
@@ -29,7 +29,7 @@ def deployment_rows(run: StoredRun) -> list[SummaryRow]:
     spans = []
     nodes = set()
     nodes_by_fault: dict[str, set[str]] = {}
-    for step, _stop in _clean_stops(run.recording):
+    for step, _stop in _graceful_shutdowns(run.recording):
         fault = step.faults[0]
         if len(fault.row.targets) == 1:
             spans.append((fault.start_ns, step.end.time))
@@ -81,7 +81,7 @@ def _drain_text(drains: list[Drain]) -> str:
 def ignored_signals(recording: Recording) -> Iterator[str]:
     """Yield a sentence if a node was killed because it had not stopped in time."""
     grace_by_node = {}
-    for step, stop in _clean_stops(recording):
+    for step, stop in _graceful_shutdowns(recording):
         fault = step.faults[0]
         deadline_ns = fault.start_ns + to_ns(stop.kill_after)
         for kill in events_of(recording, Killed):
@@ -102,9 +102,9 @@ def repeated_steps(recording: Recording) -> Iterator[str]:
         )
 
 
-def _clean_stops(recording: Recording) -> Iterator[tuple[RecordedStep, Crash]]:
+def _graceful_shutdowns(recording: Recording) -> Iterator[tuple[RecordedStep, Crash]]:
     """Yield the steps whose only fault is a SIGTERM."""
     for step in recorded_steps(recording):
         fault = step.faults[0].row.fault
-        if len(step.faults) == 1 and isinstance(fault, Crash) and fault.is_clean_stop():
+        if len(step.faults) == 1 and isinstance(fault, Crash) and fault.is_graceful_shutdown():
             yield step, fault

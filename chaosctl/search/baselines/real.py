@@ -1,7 +1,7 @@
 """The baseline of a real program: what clients lost in a few runs, and how fast the machine was.
 
 Each number is stored as a *loss*, for which higher is worse: seconds of downtime, the ratio of failed requests, the
-median latency without faults, or the number of requests that clean stops have dropped.
+median latency without faults, or the number of requests that graceful shutdowns have dropped.
 This module measures, and `baselines/real_regressions.py` decides.
 """
 

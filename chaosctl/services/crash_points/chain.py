@@ -29,11 +29,11 @@ class PlannedCrash(NamedTuple):
     point: str = ""
     nth: int = 1
     sole_copy: bool = False
-    is_clean_stop: bool = False
+    is_graceful_shutdown: bool = False
 
 
 ANY_MOMENT = PlannedCrash()
-CLEAN_STOP = PlannedCrash(is_clean_stop=True)
+GRACEFUL_SHUTDOWN = PlannedCrash(is_graceful_shutdown=True)
 
 
 class CrashChain(NamedTuple):
@@ -74,13 +74,13 @@ class CrashChain(NamedTuple):
         if torn_file(self.last_point) and not self.action:  # An action can only begin a chain.
             label = f"{number}b"
             if self.last_point.startswith(STOP):
-                crashes.append(self._fault_of(CLEAN_STOP, label))
+                crashes.append(self._fault_of(GRACEFUL_SHUTDOWN, label))
             crashes += [self._fault_of(PlannedCrash(self.last_point), label), _second_start(label)]
         return crashes
 
     def _fault_of(self, crash: PlannedCrash, label: str) -> Crash:
         keys: dict[str, object] = {"restart_after": rounded(DOWN_S)}
-        if crash.is_clean_stop:
+        if crash.is_graceful_shutdown:
             return Crash(name=f"stop-{label}", signal="TERM").model_copy(update=keys)
         if crash.point:
             keys["when"] = When(failpoint=crash.point, nth=crash.nth)

@@ -107,7 +107,7 @@ class PointCoverage:
             sides = sides_of(step, has_power_cuts=not self.why_no_power_cuts)
             if any(point._replace(side=side) not in points for side in sides):
                 call += " (only before)" if point.side == "pre" else " (only after)"
-            occasion = {RECOVERY: "during recovery: ", STOP: "in a clean stop: "}.get(step.phase, "")
+            occasion = {RECOVERY: "during recovery: ", STOP: "in a graceful shutdown: "}.get(step.phase, "")
             if point.action and not occasion:
                 occasion = f'in "{point.action}": '
             file = f"{step.path} of {point.service}" if self.has_several_services else step.path
@@ -128,7 +128,7 @@ class PointCoverage:
             yield f"Not seen: {what} through {mechanism}, because that involves no system call to crash at."
         if not points:
             yield "No crash point was found, because chaosctl saw no call that changes a file in {data}."
-        # A file step with a `phase` happened in a recovery or a clean stop, and so not while the service ran.
+        # A file step with a `phase` happened in a recovery or a graceful shutdown, and so not while the service ran.
         elif all(each.step.phase or each.step.call in ("create", "write", "sync", "tear") for each in points):
             yield (
                 "chaosctl saw no file renamed, truncated or removed while the service ran. If it takes snapshots or "

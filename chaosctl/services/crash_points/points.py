@@ -15,7 +15,7 @@ from chaosctl.node.file_points import FileStep
 from chaosctl.recording.event_types.runner import FileStepSeen
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
-from chaosctl.services.crash_points.chain import ANY_MOMENT, CLEAN_STOP, CrashChain, PlannedCrash
+from chaosctl.services.crash_points.chain import ANY_MOMENT, GRACEFUL_SHUTDOWN, CrashChain, PlannedCrash
 
 
 class CrashPoint(NamedTuple):
@@ -95,5 +95,5 @@ def _with_fault(chain: CrashChain, fault: Fault) -> CrashChain:
         return chain._replace(action=chain.action or fault.command)
     if not isinstance(fault, Crash):
         return chain
-    crash = CLEAN_STOP if fault.is_clean_stop() else PlannedCrash(fault.file_point)
+    crash = GRACEFUL_SHUTDOWN if fault.is_graceful_shutdown() else PlannedCrash(fault.file_point)
     return chain.followed_by(crash, is_power_cut=fault.disk == POWER_CUT)

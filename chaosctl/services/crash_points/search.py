@@ -22,7 +22,7 @@ from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.event_types.runner import StepEnded, WritesUnseen, WriteTorn
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
-from chaosctl.services.crash_points.chain import ANY_MOMENT, CLEAN_STOP, CrashChain, PlannedCrash
+from chaosctl.services.crash_points.chain import ANY_MOMENT, GRACEFUL_SHUTDOWN, CrashChain, PlannedCrash
 from chaosctl.services.crash_points.coverage import PointCoverage
 from chaosctl.services.crash_points.file_names import FileNames
 from chaosctl.services.crash_points.points import CrashCase, CrashPoint, FileObservation, observations_of, sides_of
@@ -116,8 +116,8 @@ class PointSearch:
             chains += [
                 CrashChain(first, crashes=(ANY_MOMENT,)),
                 CrashChain(last, crashes=(ANY_MOMENT,)),
-                CrashChain(first, crashes=(CLEAN_STOP,)),
-                CrashChain(last, crashes=(ANY_MOMENT, CLEAN_STOP)),
+                CrashChain(first, crashes=(GRACEFUL_SHUTDOWN,)),
+                CrashChain(last, crashes=(ANY_MOMENT, GRACEFUL_SHUTDOWN)),
             ]
         # A crash whose point never comes watches the nodes under the load alone.
         under_load = CrashChain(chains[-1].target, crashes=(PlannedCrash(NEVER.failpoint or "", NEVER.nth),))

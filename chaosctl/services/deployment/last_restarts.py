@@ -17,7 +17,7 @@ async def stop_and_start(nodes: list[str], stop: StopKind, recovery: Recovery) -
     members = recovery.members
     recovery.journal.activity.begin(f"last {stop}")
     recovery.journal.event(LastRestart, nodes=tuple(nodes), stop=stop)
-    if stop == "clean stop":
+    if stop == "graceful shutdown":
         await _stop_cleanly(nodes, recovery)
     else:
         for node in nodes:

@@ -12,8 +12,8 @@ A plain crash after a point gives the node a *second start*. It begins a new par
 
     arm A, crash at A, restart  |  wait for the recovery, a few writes, crash, restart
 
-A *clean stop* is a `Crash` with SIGTERM. The crashes of a chain have no timer, so a node stays down until we call
-`Schedule.end`. `Schedule.stop_waiting` disarms a point that was not reached.
+A *graceful shutdown* is a `Crash` with SIGTERM. The crashes of a chain have no timer, so a node stays down until we
+call `Schedule.end`. `Schedule.stop_waiting` disarms a point that was not reached.
 """
 
 from collections.abc import Callable, Iterator
@@ -45,7 +45,7 @@ MAX_ROUND_NS = 50 * NS_PER_MS
 
 
 class _ChainedCrash(NamedTuple):
-    """A crash of a chain, with the action or the clean stop that it interrupts, if any."""
+    """A crash of a chain, with the action or the graceful shutdown that it interrupts, if any."""
 
     crash: Crash
     action: Operator | None
@@ -116,12 +116,12 @@ class PointStep:
         """Apply the crashes, each of which ends the one before it. Return the last that struck, to be ended too."""
         last_crash: PlannedFault | None = None
         for crash, action, stop, has_later_stop in _crashes_in(faults):
-            # The chain "crash, restart, clean stop" tests whether the stop keeps what the node has just recovered. A
-            # request in between could repair that data and hide a loss, so the clients pause.
+            # The chain "crash, restart, graceful shutdown" tests whether the stop keeps what the node has just
+            # recovered. A request in between could repair that data and hide a loss, so the clients pause.
             if has_later_stop and not crash.file_point:
                 self._clients.open_loop.is_paused = True
                 await self._clients.finish_earlier_operations()
-            if crash.is_clean_stop() or crash.file_point.startswith(STOP):
+            if crash.is_graceful_shutdown() or crash.file_point.startswith(STOP):
                 planned = await self._stop(crash, stop, last_crash)
             else:
                 planned = await self._crash(crash, action, last_crash)
@@ -156,7 +156,7 @@ class PointStep:
             await self._write_for(timeout_ns, until=is_over)
 
     async def _stop(self, crash: Crash, stop: FaultTable | None, last_crash: PlannedFault | None) -> PlannedFault:
-        """Apply `crash`, which is a clean stop itself, or has its point within `stop`. Return when the node is down."""
+        """Apply `crash`, which is a graceful shutdown itself, or has its point within `stop`. Return when the node is down."""
         await self._restart(last_crash)  # Only a node that is up can be stopped.
         await self._clock.wait_while(self._members.is_any_starting, timeout_ns=self._members.init_timeout_ns)
         planned = self.schedule.add(crash, has_timer=False)
@@ -202,7 +202,7 @@ class PointStep:
 
 
 def _crashes_in(chain: list[FaultTable]) -> Iterator[_ChainedCrash]:
-    """Yield the crashes of a chain. A clean stop counts as one, unless the next crash has its point in that stop."""
+    """Yield the crashes of a chain. A graceful shutdown counts as one, unless the next crash has its point in that stop."""
     for position, fault in enumerate(chain):
         previous = chain[position - 1] if position else None
         later = chain[position + 1 :]
@@ -212,10 +212,10 @@ def _crashes_in(chain: list[FaultTable]) -> Iterator[_ChainedCrash]:
             fault,
             action=previous if isinstance(previous, Operator) else None,
             stop=previous if previous and _is_stop_interrupted_by(previous, fault) else None,
-            has_later_stop=any(each.is_clean_stop() for each in later),
+            has_later_stop=any(each.is_graceful_shutdown() for each in later),
         )
 
 
 def _is_stop_interrupted_by(fault: FaultTable, crash: FaultTable) -> bool:
-    """Return whether a fault is a clean stop, within which the crash has its point."""
-    return fault.is_clean_stop() and crash.file_point.startswith(STOP)
+    """Return whether a fault is a graceful shutdown, within which the crash has its point."""
+    return fault.is_graceful_shutdown() and crash.file_point.startswith(STOP)

@@ -80,8 +80,8 @@ class StepFaults:
 
     async def _run_alone(self, fault: FaultTable) -> None:
         """Apply a fault, and wait until it has ended."""
-        if fault.is_clean_stop() and fault.when is None:
-            await self._load.write_around_clean_stop(self._schedule.resolve(fault.target or []))
+        if fault.is_graceful_shutdown() and fault.when is None:
+            await self._load.write_around_graceful_shutdown(self._schedule.resolve(fault.target or []))
         elif isinstance(fault, Crash) and fault.when is None:
             await self._load.write_just_before_crash()
 

@@ -18,9 +18,9 @@ A crash may also wait for a *point* in the program's file handling, such as just
 *chain* with the actions and crashes before it that have the same `at` and `target`. A chain may have any length:
 
     operator + crash at a point      The crash comes in the middle of the action.
-    clean stop + crash at a point    The crash comes while the node shuts down after SIGTERM.
+    graceful shutdown + crash at a point    The crash comes while the node shuts down after SIGTERM.
     crash + crash at a point         The second crash comes in the recovery from the first.
-    crash + clean stop               The node crashes, starts and stops, with no request in between.
+    crash + graceful shutdown               The node crashes, starts and stops, with no request in between.
 
 The last of these is a chain although it has no point. A crash at a point that stands alone is a chain of one fault.
 
@@ -66,10 +66,10 @@ class FaultStep(NamedTuple):
 
     @property
     def is_chain(self) -> bool:
-        """Whether this step has a crash at a point, or ends with a clean stop right after a restart."""
+        """Whether this step has a crash at a point, or ends with a graceful shutdown right after a restart."""
         if any(isinstance(fault, Crash) and fault.file_point and fault.target for fault in self.faults):
             return True
-        if self.second and self.faults[-1].is_clean_stop():
+        if self.second and self.faults[-1].is_graceful_shutdown():
             return isinstance(self.fault, Crash) and not self.fault.is_failover()
         return False
 
@@ -78,7 +78,7 @@ class FaultStep(NamedTuple):
         """Its faults, divided before each crash for a second start. The system must recover between two parts."""
         parts = [[self.fault]]
         for previous, fault in pairwise(self.faults):
-            if previous.file_point and not fault.file_point and not fault.is_clean_stop():
+            if previous.file_point and not fault.file_point and not fault.is_graceful_shutdown():
                 parts.append([])
             parts[-1].append(fault)
         return parts

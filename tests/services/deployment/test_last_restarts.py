@@ -58,12 +58,12 @@ def plan_store(folder, promises, mode="saves"):
 @pytest.mark.parametrize(
     ("promises", "with_data", "only_start"),
     [
-        ([], {"clean stop", "crash", "power cut"}, []),
-        (["no-fsync"], {"clean stop", "crash"}, ["power cut"]),
-        (["no-power-safety"], {"clean stop", "crash"}, []),
-        (["saves-at-stop"], {"clean stop"}, ["crash", "power cut"]),
-        (["no-durability"], set(), ["clean stop", "crash", "power cut"]),
-        (["no-durability", "no-power-safety"], set(), ["clean stop", "crash"]),
+        ([], {"graceful shutdown", "crash", "power cut"}, []),
+        (["no-fsync"], {"graceful shutdown", "crash"}, ["power cut"]),
+        (["no-power-safety"], {"graceful shutdown", "crash"}, []),
+        (["saves-at-stop"], {"graceful shutdown"}, ["crash", "power cut"]),
+        (["no-durability"], set(), ["graceful shutdown", "crash", "power cut"]),
+        (["no-durability", "no-power-safety"], set(), ["graceful shutdown", "crash"]),
     ],
 )
 def test_a_promise_moves_its_stops_behind_the_final_reads(tmp_path, promises, with_data, only_start):
@@ -72,7 +72,7 @@ def test_a_promise_moves_its_stops_behind_the_final_reads(tmp_path, promises, wi
     assert last_stops(experiment) == only_start
 
 
-def test_a_clean_stop_cannot_both_save_and_lose(tmp_path):
+def test_a_graceful_shutdown_cannot_both_save_and_lose(tmp_path):
     with pytest.raises(BadInput, match="contradicts"):
         plan_store(tmp_path, ["saves-at-stop", "no-durability"])
 
