@@ -28,7 +28,7 @@ from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import plural
 
-CAUGHT_NONE = "hit no transaction in its window of vulnerability"
+CAUGHT_NONE = "missed the step at which it would block a transaction"
 
 MUCH_LONGER = 2
 """One time is much longer than another if it is more than this many times as long."""
