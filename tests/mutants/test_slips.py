@@ -9,8 +9,9 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
 
 MISSED = ("accept-keeps-promise", "stale-ack", "stale-reply")
-MAX_SEEDS = 400
-"""About two minutes of CPU. benchmarks/README.md has the number that each slip needs."""
+MAX_SEEDS = 1500
+"""Any change of the swarm draws other runs. `keeps-match` fails about 1 seed in 250, so 400 seeds would miss it after
+one change in five, and these after one in 400. benchmarks/README.md has the number that each slip needs."""
 
 
 @pytest.mark.thorough
