@@ -38,7 +38,10 @@ def test_raft_sends_a_waiting_read_to_the_next_leader_but_no_write(simulate):
         duration = "2s"
         seed = 1
         system = { pattern = "raft", options = { retry_interval = "5s" } }
-        faults = [{ kind = "operator", command = "campaign", target = "n1" }, { kind = "crash", target = "n1", at = "1s" }]
+        faults = [
+            { kind = "operator", command = "campaign", target = "n1" },
+            { kind = "crash", target = "n1", at = "1s" },
+        ]
         workload.script = [
             { at = "1010ms", node = "n2", f = "read", value = 0 },
             { at = "1010ms", node = "n3", f = "write", value = [0, 1] },

@@ -1,4 +1,4 @@
-"""The report and the metric tell the requests that a graceful shutdown has dropped from the connections that it refused."""
+"""Report and metric tell the requests that a graceful shutdown has dropped from the connections that it refused."""
 
 import pytest
 

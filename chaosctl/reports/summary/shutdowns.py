@@ -51,7 +51,7 @@ def deployment_rows(run: StoredRun) -> list[SummaryRow]:
         note = "downtime " + number_text(run, "downtime", longest)
         if longest.value and len(nodes) > 1:
             note += f" at the restart of {name_nodes(sorted(nodes_by_fault[longest.fault]))}"
-    restart = "a rolling restart" if len(nodes) > 1 else "a clean restart"
+    restart = "a rolling restart" if len(nodes) > 1 else "a graceful restart"
     return [SummaryRow("deployment", f"{restart} failed {failed_count} of {len(calls)} operations", note)]
 
 

@@ -40,7 +40,7 @@ MAX_SAMPLES = 50
 """The most of those keys that wait to be read back."""
 
 MAX_REREADS = 20
-"""How many of the keys that were read back after their fault are read again, after a graceful shutdown and at the end."""
+"""How many keys that were read back after their fault are read again, after a graceful shutdown and at the end."""
 
 MAX_SHARE = 3 / 4
 """However many faults a run has, the file's keys get the rest of the writes."""

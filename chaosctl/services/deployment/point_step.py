@@ -156,7 +156,7 @@ class PointStep:
             await self._write_for(timeout_ns, until=is_over)
 
     async def _stop(self, crash: Crash, stop: FaultTable | None, last_crash: PlannedFault | None) -> PlannedFault:
-        """Apply `crash`, which is a graceful shutdown itself, or has its point within `stop`. Return when the node is down."""
+        """Apply `crash`: a graceful shutdown, or a crash with its point within `stop`. Return when the node is down."""
         await self._restart(last_crash)  # Only a node that is up can be stopped.
         await self._clock.wait_while(self._members.is_any_starting, timeout_ns=self._members.init_timeout_ns)
         planned = self.schedule.add(crash, has_timer=False)
@@ -202,7 +202,7 @@ class PointStep:
 
 
 def _crashes_in(chain: list[FaultTable]) -> Iterator[_ChainedCrash]:
-    """Yield the crashes of a chain. A graceful shutdown counts as one, unless the next crash has its point in that stop."""
+    """Yield the crashes of a chain. A graceful shutdown counts as one, unless the next crash has its point in it."""
     for position, fault in enumerate(chain):
         previous = chain[position - 1] if position else None
         later = chain[position + 1 :]

@@ -16,7 +16,7 @@ from tests.conftest import ends_as, skip_at_end
 
 PROGRAM = Path(__file__).with_name("slow_failover.py")
 NEVER_S = 3600
-STARTS = {"isolate-n1": "1s", "hold-messages-of-n1": "5s", "crash-n1-unheard": "5s"}
+STARTS = {"isolate-n1": "1s", "hold-messages-of-n1": "5s", "crash-n1-before-replication": "5s"}
 
 pytestmark = [pytest.mark.processes, pytest.mark.conformance]
 
@@ -50,7 +50,7 @@ def notes_of(finished):
 
 def test_an_isolation_and_a_crash_outlast_the_failover_although_the_primary_has_moved():
     finished = run(7)
-    assert {"isolate-n1", "extra-crash-n2-unheard"} <= {
+    assert {"isolate-n1", "extra-crash-n2-before-replication"} <= {
         name for name, length in lengths_s(finished).items() if length > 5
     }
     assert Path("primary").read_text() == "n1"
@@ -59,7 +59,7 @@ def test_an_isolation_and_a_crash_outlast_the_failover_although_the_primary_has_
 
 def test_a_wait_in_vain_fails_nothing():
     finished = run(NEVER_S, "recovery_timeout=5s")
-    assert lengths_s(finished)["isolate-n1"] > 5 < lengths_s(finished)["crash-n1-unheard"]
+    assert lengths_s(finished)["isolate-n1"] > 5 < lengths_s(finished)["crash-n1-before-replication"]
     assert "still failed at the end of isolate-n1" in notes_of(finished)
 
 

@@ -135,7 +135,7 @@ def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
 )
 def test_a_write_that_is_acknowledged_before_its_copy_is_missed(bug, result):
     settings = ("system.nodes=2", "workload.rate=30", "expect.promise=no-failover")
-    verdict = run_steps(STORE, bug, ["crash-n1-unheard"], *settings).verdict
+    verdict = run_steps(STORE, bug, ["crash-n1-before-replication"], *settings).verdict
     assert verdict.checks["linearizable"].result == result or skip_at_end(verdict.disturbance)
 
 
@@ -250,11 +250,21 @@ def test_each_kind_of_fault_is_tried_or_listed():
 @pytest.mark.parametrize(
     ("keys", "override", "present", "absent"),
     [
-        (STORE, "system.nodes=3", {"cut-n1-and-n2", "cut-n1-to-n3", "crash-n1-unheard", "hold-syncs"}, set()),
+        (
+            STORE,
+            "system.nodes=3",
+            {"cut-n1-and-n2", "cut-n1-to-n3", "crash-n1-before-replication", "hold-syncs"},
+            set(),
+        ),
         (STORE, "system.nodes=4", {"cut-n1-and-n2", "cut-n1-to-n3", "cut-n1-to-n4"}, set()),
-        (STORE, "expect.promise=no-fsync", {"crash-n1-unheard"}, {"hold-syncs", "power-cut-before-sync"}),
+        (STORE, "expect.promise=no-fsync", {"crash-n1-before-replication"}, {"hold-syncs", "power-cut-before-sync"}),
         (STORE, "expect.promise=no-durability", {"cut-n1-and-n2"}, {"hold-syncs", "hold-messages-of-n1"}),
-        (STORE + ELECTION, "system.nodes=5", {"cut-leader-link-4", "crash-leader-unheard"}, {"crash-n1-unheard"}),
+        (
+            STORE + ELECTION,
+            "system.nodes=5",
+            {"cut-leader-link-4", "crash-leader-before-replication"},
+            {"crash-n1-before-replication"},
+        ),
         (STORE + ELECTION, "system.nodes=2", {"cut-all-to-leader"}, {"cut-leader-link-1"}),
         (STORE + ELECTION, "expect.promise=no-failover", {"cut-n1-and-n2"}, {"isolate-leader"}),
         (STORE, "expect.promise=no-failover", {"isolate-n1"}, {"stall-leader-disk"}),
