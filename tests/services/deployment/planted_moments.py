@@ -64,10 +64,12 @@ def sync():
 
 def watch_disk():
     while True:
-        watchdog = threading.Timer(2, os._exit, [1])
-        watchdog.start()
-        sync()
-        watchdog.cancel()
+        syncing = threading.Thread(target=sync)
+        syncing.start()
+        for _ in range(20):  # In steps, because a pause of this process would use up a single wait of 2 s.
+            syncing.join(0.1)
+        if syncing.is_alive():
+            os._exit(1)
         time.sleep(0.1)
 
 

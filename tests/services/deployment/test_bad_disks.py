@@ -121,6 +121,9 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
 
 # Damaged files.
 
+LOSS = ("fail: durability", "fail: set-full")
+"""Both checks see the same loss, and the one with the earlier evidence comes first."""
+
 
 @pytest.mark.conformance
 @pytest.mark.processes
@@ -128,10 +131,10 @@ def test_an_error_that_no_call_has_met_gives_no_pass():
 @pytest.mark.parametrize(
     ("how", "behaviour", "verdict", "words"),
     [
-        ("flip", "ignores", "fail: durability", "n2's file log has a bit flipped at offset"),
+        ("flip", "ignores", LOSS, "n2's file log has a bit flipped at offset"),
         ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
-        ("truncate", "ignores", "fail: durability", "n2's file log is truncated to"),
-        ("remove", "ignores", "fail: durability", "n2's file log is removed"),
+        ("truncate", "ignores", LOSS, "n2's file log is truncated to"),
+        ("remove", "ignores", LOSS, "n2's file log is removed"),
         ("flip", "exits", "pass", "n2 stayed down"),
         ("remove", "exits", "pass", "n2 stayed down"),
         ("flip", "hangs", "pass", "n2 stayed down"),

@@ -83,7 +83,7 @@ def test_each_kind_of_lock_is_outlasted(kind):
 
 
 def test_a_lock_that_lasts_too_long_is_named_with_its_length():
-    assert "lock lasts 600 s" in run_trial("expired-lock", LATE_WRITE, ExitCode.UNKNOWN, plant_lock("endless"))
+    assert "a TTL of 600 s" in run_trial("expired-lock", LATE_WRITE, ExitCode.UNKNOWN, plant_lock("endless"))
 
 
 def test_an_amount_that_is_frozen_for_a_while_is_no_lock():
