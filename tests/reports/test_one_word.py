@@ -5,10 +5,13 @@ import re
 
 import pytest
 from rich.console import Console
+from typer.testing import CliRunner
 
+from chaosctl.cli.app import app
 from chaosctl.experiment.library import built_in_file, experiment_names
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.pattern_model import PatternExperiment
+from chaosctl.patterns import PATTERNS
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.catalogue import catalogue
 
@@ -47,3 +50,12 @@ def test_reports_of_a_built_in_experiment_use_one_word_for_one_thing(name, simul
         console.print("n1 (leader)")  # Real servers take too long here, but every report describes such a fault so.
     text = f"{experiment.description}\n{console.file.getvalue()}"
     assert not mixed_words(text), text
+
+
+@pytest.mark.thorough
+@pytest.mark.rows(ci={"name": ["two-phase-commit", "saga"]})
+@pytest.mark.parametrize("name", PATTERNS)
+def test_the_page_of_a_pattern_uses_one_word_for_one_thing(name):
+    result = CliRunner().invoke(app, ["list", "patterns", name, "--all"])
+    assert result.exit_code == 0
+    assert not mixed_words(result.output), result.output
