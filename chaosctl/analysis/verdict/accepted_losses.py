@@ -72,7 +72,7 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
 def _why_accepted(recording: Recording, causes: list[tuple[FaultPeriod, ...]]) -> str:
     """Return a clause that quotes what accepts all lost writes, or "" if nothing does."""
     if lost_writes(recording).lost_count <= recording.info.contract.accepted_lost_writes:
-        return "the file accepts that many"
+        return "a threshold allows that many"
     reasons = [_why_may_lose(fault, recording) for faults in causes for fault in faults]
     return reasons[0] if reasons and all(causes) and all(reasons) else ""
 

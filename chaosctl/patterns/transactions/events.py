@@ -207,4 +207,5 @@ class MessageDone(Event):
 
     message: str
 
+    caption = "marks the message as delivered"
     cells = {"message": "done"}

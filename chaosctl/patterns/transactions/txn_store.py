@@ -69,13 +69,15 @@ class Since(Message):
 
     number: int
 
+    caption = "catch up after {number}"
+
 
 class SinceOk(Message):
     """The changes of all later transactions, in order."""
 
     log: list[Changes]
 
-    caption = "since ok"
+    caption = "missed transactions"
 
 
 class TxnStoreOptions(Options, frozen=True):

@@ -126,7 +126,7 @@ def _forbidden_anomaly_rows(run: StoredRun, anomalies: list[FoundAnomaly]) -> li
 
 
 def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly) -> str:
-    """Return the remark on an anomaly that was counted but failed no check, such as "accepted by the file".
+    """Return the remark on an anomaly that was counted but failed no check, such as "allowed by the experiment".
 
     Return "" if a threshold or a check on this anomaly has not passed, because the anomaly may then be forbidden after
     all.
@@ -135,7 +135,7 @@ def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly) -> str:
         return ""
     durability = run.verdict.checks.get(DURABILITY) if run.verdict else None
     if anomaly.counted_as == "lost-writes" and run.verdict and DURABILITY in run.verdict.not_applicable:
-        return "accepted by the file"
+        return "allowed by the experiment"
     if anomaly.counted_as == "lost-writes" and durability and durability.result is Verdict.PASS:
         return "in conflicts, which the promise allows"
     for check in _checks(run):
@@ -143,7 +143,7 @@ def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly) -> str:
             return ""
         if any(anomaly.counted_as in damage.counted_as for damage in check.damage):
             return ""  # The check has failed for a part of this count.
-    return "no check failed on it"
+    return "violates no check"
 
 
 def _ruled_out_rows(run: StoredRun, *, has_anomaly: bool, has_checks: bool) -> list[SummaryRow]:

@@ -132,7 +132,7 @@ def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts
     advised = re.search(r'thresholds = \["lost-writes <= (\d+)"\]', text)[1]
     accepted = screen(system, faults, rest=limit(advised))
     assert "✓ PASS" in accepted
-    assert "lost (accepted by the file)" in accepted
+    assert "lost (allowed by the experiment)" in accepted
     assert simulate(system, faults, rest=limit(int(advised) - 1)).verdict != "pass"
 
 

@@ -63,7 +63,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
         ("availability", "100 % overall"),
     ]
     notes = [row.note for row in summary.rows if row.name == "availability"]
-    assert notes == ["100 % more succeeded in time, after the fault", "threshold: at least 99 %"]
+    assert notes == ["100 % more succeeded after the fault ended", "threshold: at least 99 %"]
 
 
 @pytest.mark.thorough
