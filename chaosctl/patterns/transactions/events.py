@@ -207,5 +207,4 @@ class MessageDone(Event):
 
     message: str
 
-    caption = "marks the message as delivered"
     cells = {"message": "done"}

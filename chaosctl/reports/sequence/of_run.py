@@ -328,11 +328,13 @@ def _roles_of(node: str, leaders: set[str], info: RunInfo) -> tuple[str, ...]:
     """Return the words below a node's name, such as "leader" or "acceptor". `leaders` lead when the diagram begins."""
     if node in leaders:
         return ("leader",)
-    # Roles that every node has do not tell the nodes apart, so we show them only if there are no others.
+    # Roles that every node has do not tell the nodes apart, so we show them only if nothing else does.
     special_roles = info.special_roles()
+    if info.leader_event and not special_roles:
+        return ()
     shown_roles = special_roles or info.shown_roles()
     roles = tuple(role for role in shown_roles if node in shown_roles[role])
-    if special_roles and roles and leaders.intersection(shown_roles[roles[0]]):
+    if roles and leaders.intersection(shown_roles[roles[0]]):
         return ("standby",)  # It shares a special role with the leader, and so can replace it.
     # In a system with leaders, we name only the first role of each other node.
     return roles[:1] if info.leader_event else roles
