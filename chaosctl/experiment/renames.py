@@ -50,7 +50,7 @@ RENAMES = {
         "manual-means-manual": ["no-automatic-failover"],
         "reconciles-exactly": ["reconciliation"],
         "answers": ["well-formed-responses"],
-        "local-conservation": ["local-atomicity"],
+        "local-conservation": ["reads-match-commits"],
     },
     "metric": {
         "detect-time": ["detection-time"],
@@ -64,6 +64,7 @@ RENAMES = {
         "premature-beliefs": ["premature-decisions"],
         "ballots-wasted": ["failed-ballots"],
         "overdrawn": ["overdraft"],
+        "time-to-chosen": ["time-to-consensus"],
     },
     "pattern": {
         "message-transaction": ["transactional-message"],
@@ -110,9 +111,12 @@ RENAMES = {
         "resource-manager": ["participant"],
         "transaction-manager": ["coordinator"],
         "till": ["payment"],
+        "handoff": ["hinted-handoff"],
     },
     "message": {
         "done": ["try_ok", "confirm_ok", "cancel_ok"],
+        "work": ["update"],
+        "worked": ["update_ok"],
     },
     "variant": {
         "no-dedup": ["not-idempotent"],
@@ -137,6 +141,7 @@ RENAMES = {
         "tie-serves": ["half-quorum"],
         "manual-auto": ["ignores-manual-mode"],
         "forgets-reads": ["read-before-fsync"],
+        "one-accepts": ["no-accept-quorum"],
     },
     "experiment": {
         "base/split": ["base/microservices"],

@@ -69,7 +69,7 @@ SYNONYMS = {
     "latency-p99": "p99 p99-latency tail-latency",
     "convergence-time": "replication-lag catch-up-time inconsistency-window",
     "in-doubt-time": "blocked-time blocking-time lock-time",
-    "time-to-chosen": "decision-time",
+    "time-to-consensus": "decision-time",
     # Checks, broken variants, and stems of experiments.
     "idempotency": "exactly-once",
     "not-idempotent": (

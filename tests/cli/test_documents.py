@@ -55,8 +55,8 @@ def test_output_matches_the_schema(definition, command, run_json):
 
 @pytest.mark.thorough
 def test_replay_and_shrink_match_the_schema(run_json):
-    run_json("run", "--simulate", "paxos/one-accepts", "--json")
-    run = "paxos-one-accepts"
+    run_json("run", "--simulate", "paxos/no-accept-quorum", "--json")
+    run = "paxos-no-accept-quorum"
     assert schema_errors("replay", run_json("replay", run, "--json")) == []
     assert schema_errors("shrink", run_json("shrink", run, "--json")) == []
 

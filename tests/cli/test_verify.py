@@ -143,8 +143,8 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
         (f"{EXAMPLES}/services/cut-off-py.toml", "chaosctl explore"),
         (f"{EXAMPLES}/tickets/locked.toml", "chaosctl explore"),
         ("two-phase-commit/postgresql-server-crash", "chaosctl explore"),
-        ("paxos/one-accepts --memory much", "500MB"),
-        ("paxos/one-accepts --set verify.repeats=1", "duplicates"),
+        ("paxos/no-accept-quorum --memory much", "500MB"),
+        ("paxos/no-accept-quorum --set verify.repeats=1", "duplicates"),
     ],
 )
 def test_bad_input_says_what_to_do(arguments, advice):

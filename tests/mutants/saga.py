@@ -82,7 +82,7 @@ SAGA = (
                 """,
             ),
         ),
-        check="local-atomicity",
+        check="reads-match-commits",
         schedule="saga/order",
         overrides=('disk.sync="5ms"',),
     ),

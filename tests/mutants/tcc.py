@@ -105,7 +105,7 @@ TCC = (
                 """,
             ),
         ),
-        check="local-atomicity",
+        check="reads-match-commits",
         schedule="tcc/no-fault",
     ),
 )

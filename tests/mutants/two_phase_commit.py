@@ -88,10 +88,10 @@ TWO_PHASE_COMMIT = (
         edits=(
             Edit(
                 "ResourceManager.change_and_prepare",
-                old="await self.wait_for_prepare(work)",
+                old="await self.wait_for_prepare(update)",
                 new="""
-                await self.wait_for_prepare(work)
-                await self.reply(work, Vote(gid=work.gid, yes=True))
+                await self.wait_for_prepare(update)
+                await self.reply(update, Vote(gid=update.gid, yes=True))
                 """,
             ),
         ),
@@ -104,9 +104,9 @@ TWO_PHASE_COMMIT = (
         name="prepares-again",
         edits=(
             Edit(
-                "TransactionManager.on_worked",
-                old="await self.reply(worked, Rollback(gid=worked.gid))",
-                new="await self.reply(worked, Prepare(gid=worked.gid))",
+                "TransactionManager.on_update_ok",
+                old="await self.reply(response, Rollback(gid=response.gid))",
+                new="await self.reply(response, Prepare(gid=response.gid))",
             ),
         ),
         check="atomic-commit",
@@ -224,7 +224,7 @@ TWO_PHASE_COMMIT = (
     Mutant(
         pattern="two-phase-commit",
         name="reads-and-forgets",
-        edits=(Edit("ResourceManager.on_work", old="if work.effects:", new="if not work.covers:"),),
+        edits=(Edit("ResourceManager.on_update", old="if update.effects:", new="if not update.covers:"),),
         check="atomic-commit",
         schedule="two-phase-commit/reader-writes-too",
     ),
@@ -245,7 +245,7 @@ TWO_PHASE_COMMIT = (
                 """,
             ),
         ),
-        check="local-atomicity",
+        check="reads-match-commits",
         schedule="two-phase-commit/no-fault",
         # A commit must fall between the two halves.
         overrides=("workload.rate=300", "duration='1s'"),

@@ -29,7 +29,7 @@ def assert_suggestion_keeps_the_folder(command):
     "command",
     [
         "explore two-phase-commit/explore --set system.broken=no-retry --workers 1",
-        "shrink paxos/one-accepts --limit 1",
+        "shrink paxos/no-accept-quorum --limit 1",
     ],
 )
 def test_command_suggested_by_a_search_keeps_the_results_folder(command):

@@ -118,7 +118,7 @@ def test_a_restart_in_the_instant_of_its_crash_is_drawn_between_the_steps_of_the
 
 def test_a_stall_that_outlasts_the_faults_ends_when_its_task_resumes(simulated):
     stall = (
-        '{ kind = "stall", duration = "1s", when = { failpoint = "resource-manager.rpc.worked:post", node = "n2" } }'
+        '{ kind = "stall", duration = "1s", when = { failpoint = "resource-manager.rpc.update_ok:post", node = "n2" } }'
     )
     summary = summary_of(simulated(experiment('pattern = "two-phase-commit"', stall, more=TWO_TRANSFERS)))
     start, end = (fact for fact in summary.facts if "stall" in fact.text)

@@ -70,5 +70,5 @@ BROKEN: dict[str, type[Role]] = {
     "own-value": ProposesOwnValue,
     "accept-any": AcceptsAny,
     "learner-any": LearnsFromAny,
-    "one-accepts": ReportsAcceptedAsChosen,
+    "no-accept-quorum": ReportsAcceptedAsChosen,
 }

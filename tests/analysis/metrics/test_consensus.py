@@ -75,10 +75,10 @@ def test_a_ballot_is_wasted_only_in_a_decided_slot(slot, wasted):
         pytest.param([], "ok", None, id="the acceptors report nothing"),
     ],
 )
-def test_time_to_chosen_runs_from_the_first_proposal_to_the_quorum(events, outcome, expected):
+def test_time_to_consensus_runs_from_the_first_proposal_to_the_quorum(events, outcome, expected):
     run = paxos_run(*events, workload="consensus").call(0, 1, f="read")
     run.call(5, 100, outcome, f="propose").call(8, 100, "info", f="propose")
-    assert claim(run, "time-to-chosen") == expected
+    assert claim(run, "time-to-consensus") == expected
 
 
 @pytest.mark.parametrize(
@@ -100,4 +100,4 @@ def test_decision_latency_runs_from_the_first_proposal_to_the_first_response(fir
 )
 def test_times_of_a_decision_need_a_proposal_for_a_single_value(workload, quorum, f, measured):
     run = paxos_run(workload=workload, quorum=quorum).call(10, 100, "info", f=f)
-    assert {"time-to-chosen", "decision-latency"}.intersection(run.metrics()) == measured
+    assert {"time-to-consensus", "decision-latency"}.intersection(run.metrics()) == measured

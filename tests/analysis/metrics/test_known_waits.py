@@ -259,7 +259,7 @@ def overload(start_ms: int, end_ms: float) -> RunBuilder:
 
 
 RUN_WITH_ONE_WAIT = {
-    "time-to-chosen": paxos,
+    "time-to-consensus": paxos,
     "decision-latency": paxos,
     "dual-leader-time": two_leaders,
     "leader-convergence-time": two_leaders,

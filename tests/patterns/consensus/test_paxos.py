@@ -261,6 +261,6 @@ def test_invalid_quorums_are_rejected(prepare_quorum, accept_quorum, simulate):
 
 
 def test_choice_by_fewer_than_the_files_quorum_is_premature(simulate):
-    run = simulate("paxos/one-accepts")
+    run = simulate("paxos/no-accept-quorum")
     assert run.violated >= {"learned-is-chosen", "agreement"}
     assert run.metric("premature-decisions") > 0

@@ -18,7 +18,7 @@ def duplicate_in_first_transfer(message: str) -> str:
 @pytest.mark.parametrize(
     ("experiment", "message", "participants"),
     [
-        ("two-phase-commit/explore", "work", 2),
+        ("two-phase-commit/explore", "update", 2),
         ("two-phase-commit/explore", "commit", 2),
         ("tcc/explore", "try", 2),
         ("tcc/explore", "confirm", 2),

@@ -77,7 +77,9 @@ def outcomes_by_node(run) -> dict[str, set[str]]:
 
 def test_transfer_between_two_nodes_takes_twelve_messages_and_five_syncs(simulate_transfer):
     run = simulate_transfer()
-    assert sorted(types_between_nodes(run)) == sorted(["work", "worked", "prepare", "vote", "commit", "committed"] * 2)
+    assert sorted(types_between_nodes(run)) == sorted(
+        ["update", "update_ok", "prepare", "vote", "commit", "committed"] * 2
+    )
     assert len(syncing_nodes(run)) == 5
     assert final_balances(run) == {"a0": 90, "a1": 110}
 
@@ -85,7 +87,7 @@ def test_transfer_between_two_nodes_takes_twelve_messages_and_five_syncs(simulat
 def test_read_only_participant_writes_nothing_and_gets_no_decision(simulate_transfer):
     run = simulate_transfer(overrides=GUARANTEED)
     assert sorted(types_between_nodes(run)) == sorted(
-        ["work", "worked", "prepare", "vote"] * 3 + ["commit", "committed"] * 2
+        ["update", "update_ok", "prepare", "vote"] * 3 + ["commit", "committed"] * 2
     )
     nodes_of_syncs = syncing_nodes(run)
     assert len(nodes_of_syncs) == 5
@@ -163,7 +165,7 @@ def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, 
 
 
 @pytest.mark.parametrize(
-    "message", ["transfer", "work", "worked", "prepare", "vote", "commit", "committed", "transfer_ok"]
+    "message", ["transfer", "update", "update_ok", "prepare", "vote", "commit", "committed", "transfer_ok"]
 )
 @pytest.mark.parametrize("how", MESSAGE_FAULTS)
 def test_transfer_stays_atomic_under_a_message_fault(message, how, simulate_transfer):
@@ -179,7 +181,7 @@ def test_duplicate_commit_message_commits_once(simulate_transfer):
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
-@pytest.mark.parametrize("message", ["work", "prepare"])
+@pytest.mark.parametrize("message", ["update", "prepare"])
 def test_message_that_comes_after_the_abort_prepares_nothing(message, simulate_transfer):
     run = simulate_transfer(MESSAGE_FAULTS["late"] | {"match": {"message": message, "to": "n3", "nth": 1}})
     assert run.outcomes("transfer") == ["fail"]
@@ -249,8 +251,8 @@ def test_opposite_transfers_do_not_deadlock(simulate_transfer):
 
     # If the work went to both nodes at once, each transfer would lock one account and wait for the other.
     run = simulate_transfer(
-        delay | {"match": {"message": "work", "to": "n3", "nth": 1}},
-        delay | {"match": {"message": "work", "to": "n2", "nth": 2}},
+        delay | {"match": {"message": "update", "to": "n3", "nth": 1}},
+        delay | {"match": {"message": "update", "to": "n2", "nth": 2}},
         overrides=[opposite_transfers],
     )
 

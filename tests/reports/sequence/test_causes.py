@@ -111,11 +111,11 @@ def test_timeline_diagram_and_metric_show_the_ballot_that_chose_the_value(simula
     assert (row.time, f"ballot {ballot} chooses value {row.fields['value']} (accepted by {nodes})") in timeline(run)
     drawn = re.findall(rf"(\S+) accepts {ballot}", " ".join(rows_as_text(run)))
     assert acceptors[ballot] <= set(",".join(drawn).split(","))
-    assert overall_value(run, "time-to-chosen").value == (row.time - run.recording.operations[0].time) / 1e9
+    assert overall_value(run, "time-to-consensus").value == (row.time - run.recording.operations[0].time) / 1e9
 
 
-def test_time_to_chosen_is_a_lower_bound_if_no_value_is_chosen(simulated):
+def test_time_to_consensus_is_a_lower_bound_if_no_value_is_chosen(simulated):
     run = simulated(PROPOSERS.replace('"10ms"', '"10ms", links = [{ message = "accept", loss = 1.0 }]'))
-    measured = overall_value(run, "time-to-chosen")
+    measured = overall_value(run, "time-to-consensus")
     assert measured.is_lower_bound
     assert measured.value >= 0.39

@@ -125,7 +125,7 @@ def test_a_hanging_job_ends_with_its_search(address, distributed, tmp_path):
 @pytest.mark.conformance
 @pytest.mark.parametrize("signal_name", ["SIGKILL", "SIGTERM"])
 def test_a_sweep_resumes_after_its_scheduler_is_lost(address, signal_name, tmp_path, monkeypatch):
-    sweep = ["sweep", "paxos/one-accepts", "--seeds=100", "--json", "--dask"]
+    sweep = ["sweep", "paxos/no-accept-quorum", "--seeds=100", "--json", "--dask"]
     scheduler_file = tmp_path / "scheduler.json"
     options = [
         "--host=127.0.0.1",

@@ -46,5 +46,5 @@ def test_a_no_of_a_prepared_participant_during_a_slow_sync_is_no_violation():
 @pytest.mark.conformance
 def test_one_acceptance_chooses_two_values_in_the_fewest_steps():
     """Each value needs its client's request, a prepare to one other node, and that node's promise."""
-    steps = verify_shipped("paxos/one-accepts")["counterexample"]["steps"]
+    steps = verify_shipped("paxos/no-accept-quorum")["counterexample"]["steps"]
     assert sorted(step.name for step in steps) == sorted(2 * ["propose", "prepare", "promise"])

@@ -117,7 +117,7 @@ OUTBOX = Pattern(
         "no-overdraft",
         "reconciliation",
         "valid-transitions",
-        "local-atomicity",
+        "reads-match-commits",
         "no-spurious-aborts",
     ),
     work_fields=("gid", "message"),
