@@ -3,7 +3,7 @@
 Each subject names the `Explorer` that makes its runs. That of patterns and nodes is here, and has three parts:
 
 1. A run without faults shows the messages and points at which a fault can be placed.
-2. Single faults at those sites give the simplest counterexamples (`schedules.py`).
+2. Single faults at those sites give the simplest counterexamples (`fault_sites.py`).
 3. The seeds of a swarm find bugs that need several faults (`swarm/`). They take turns with the single faults, of which
    there may be thousands.
 
@@ -24,7 +24,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
-from chaosctl.search.schedules import is_tolerated, operator_commands, single_faults
+from chaosctl.search.fault_sites import is_tolerated, operator_commands, single_faults
 from chaosctl.search.seed_job import SeedJob, plan_of, workers_for
 from chaosctl.search.swarm import has_storms
 from chaosctl.search.sweep import Sweep, SweepOptions

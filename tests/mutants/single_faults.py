@@ -13,8 +13,8 @@ from pathlib import Path
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.search.fault_sites import PlacedFault, single_faults
 from chaosctl.search.pool.local import JobFailure, Pool
-from chaosctl.search.schedules import PlacedFault, single_faults
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import PlantedBug, planted_bugs

@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from chaosctl.search.schedules import FaultDurations, PlacedFault
+from chaosctl.search.fault_sites import FaultDurations, PlacedFault
 from chaosctl.search.seed_job import SeedJob, plan_of
 from tests.conftest import text_of
 from tests.mutants.single_faults import (

@@ -17,8 +17,8 @@ from chaosctl.runner.journaling.lateness import Lateness
 from chaosctl.runner.plan import MAX_SCRIPT_STALL_S
 from chaosctl.runner.planning import load_plans
 from chaosctl.runner.run import run_on_processes
-from chaosctl.runner.runtimes import cpu_probe, delays
-from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
+from chaosctl.runner.runtimes import cpu_probe, machine_lag
+from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.runner_events import machine_busy
@@ -190,8 +190,8 @@ def test_a_run_that_passes_after_a_stall_says_that_it_is_disturbed(tmp_path):
 @pytest.mark.linux
 def test_a_saturated_run_ends_early_and_starts_again_more_slowly(monkeypatch, tmp_path):
     monkeypatch.setattr(cpu_probe, "measure_stalls", lambda: NO_STALLS)
-    monkeypatch.setattr(delays, "core_count", lambda: 0.001)  # Any work is too much for so little CPU.
-    monkeypatch.setattr(delays, "BUSY_SHARE", 0)
+    monkeypatch.setattr(machine_lag, "core_count", lambda: 0.001)  # Any work is too much for so little CPU.
+    monkeypatch.setattr(machine_lag, "BUSY_SHARE", 0)
     runs, notices = [], []
 
     def run_first_only(*arguments):

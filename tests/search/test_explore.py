@@ -11,8 +11,8 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.load import load_file
 from chaosctl.patterns.transactions.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.search.fault_sites import FaultSite, PlacedFault, single_faults
 from chaosctl.search.pool.local import Pool
-from chaosctl.search.schedules import FaultSite, PlacedFault, single_faults
 from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
 from chaosctl.support.errors import BadInput
 from tests.conftest import EXPERIMENTS, text_of

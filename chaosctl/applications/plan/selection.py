@@ -7,7 +7,7 @@ from chaosctl.applications.records.exploration import PlannedTrial
 from chaosctl.applications.records.warm_up import KnownRequest, WarmUp, route_of
 from chaosctl.experiment.suggestions import join_names
 from chaosctl.search.explore import ExploreOptions
-from chaosctl.search.schedules import MAX_OCCURRENCES
+from chaosctl.search.fault_sites import MAX_OCCURRENCES
 from chaosctl.support.errors import BadInput
 
 

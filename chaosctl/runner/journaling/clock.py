@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from chaosctl.runner.journaling.journal import Journal
-from chaosctl.runner.runtimes.delays import CpuStall
+from chaosctl.runner.runtimes.machine_lag import CpuStall
 from chaosctl.runner.runtimes.runtime import TimerHandle
 from chaosctl.support.units import NS_PER_MS
 

@@ -17,7 +17,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.recording.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.runner.journaling.journal import Journal
 from chaosctl.runner.runtimes.cpu_probe import slowdown_for, slowdown_for_load
-from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
+from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay
 from chaosctl.runner.workloads.operation_log import OperationCounts
 from chaosctl.support.units import NS_PER_MS, NS_PER_S, to_ns
 

@@ -33,9 +33,9 @@ import trio
 
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.runtimes.cpu_probe import MANY_NODES
-from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay, cpu_wait_ns
 from chaosctl.runner.runtimes.lines import LineSplitter
 from chaosctl.runner.runtimes.log_writer import LogWriter
+from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay, cpu_wait_ns
 from chaosctl.runner.runtimes.pipes import PIPE_BYTES, LineQueue, read_chunks
 from chaosctl.runner.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, TimerHandle
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, read_excerpt
@@ -65,7 +65,7 @@ class Processes:
 
     With `watches_nodes`, we keep measuring how long each process waits for a CPU. Without it, we notice a busy machine
     only by our own late timers, which costs far less. With `sees_backlogs`, we also look for processes that never catch
-    up with their work (see `delays.py`).
+    up with their work (see `machine_lag.py`).
     """
 
     def __init__(

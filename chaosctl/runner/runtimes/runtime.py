@@ -18,7 +18,7 @@ import msgspec
 
 from chaosctl.node.host import Settings
 from chaosctl.node.scheduler import WaitQueue
-from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
+from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt
 
 KILLED_STATUS = -9

@@ -16,9 +16,9 @@ from typing import TypeVar
 
 from chaosctl.node.seeds import LazyRandom, random_stream
 from chaosctl.node.stepper import ParkingLot, Stepper
-from chaosctl.runner.runtimes.delays import CpuStall, MachineDelay
 from chaosctl.runner.runtimes.event_loop import VirtualClock
 from chaosctl.runner.runtimes.guard import GUARD, current_node
+from chaosctl.runner.runtimes.machine_lag import CpuStall, MachineDelay
 from chaosctl.runner.runtimes.runtime import KILLED_STATUS, Launch, OutputProblem
 from chaosctl.runner.runtimes.simulated_node import HostedProgram, MemoryDisk, SimulatedHost, SimulatedMachine
 from chaosctl.runner.runtimes.stderr_log import StderrExcerpt, excerpt_of

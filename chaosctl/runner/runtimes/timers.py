@@ -17,7 +17,7 @@ import trio
 
 from chaosctl.node.host import run_time_ns
 from chaosctl.node.messages import RUNNER
-from chaosctl.runner.runtimes.delays import DelayMonitor
+from chaosctl.runner.runtimes.machine_lag import DelayMonitor
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
 
 MIN_IDLE_WAKE_NS = 10 * NS_PER_MS

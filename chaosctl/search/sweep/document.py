@@ -18,8 +18,8 @@ from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
 from chaosctl.runner.subjects import subject_of
+from chaosctl.search.fault_sites import describe_schedule
 from chaosctl.search.kept_thresholds import forbids_damage
-from chaosctl.search.schedules import describe_schedule
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, RunKind, SeedResult
 from chaosctl.search.sweep import Sweep
 from chaosctl.support.errors import ExitCode

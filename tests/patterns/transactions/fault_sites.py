@@ -1,6 +1,6 @@
 """A short notation for the place of a single fault."""
 
-from chaosctl.search.schedules import FaultSite
+from chaosctl.search.fault_sites import FaultSite
 
 
 def place_of(text: str) -> FaultSite:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from chaosctl.search.schedules import MESSAGE_ACTIONS, POINT_ACTIONS, PlacedFault
+from chaosctl.search.fault_sites import MESSAGE_ACTIONS, POINT_ACTIONS, PlacedFault
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import text_of
 from tests.patterns.transactions.fault_sites import place_of

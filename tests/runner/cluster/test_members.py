@@ -6,7 +6,7 @@ import pytest
 
 from chaosctl.recording.event_types.runner import Died, Exited, Started
 from chaosctl.runner.cluster.members import Members
-from chaosctl.runner.runtimes import delays
+from chaosctl.runner.runtimes import machine_lag
 from chaosctl.support.units import NS_PER_S
 
 
@@ -55,6 +55,6 @@ def test_the_init_timeout_counts_only_the_time_in_which_a_node_could_run(monkeyp
 @pytest.mark.parametrize(("thread_count", "excused"), [(1, 40), (3, 20), (5, 0)])
 def test_waiting_behind_its_own_threads_earns_a_node_no_time(monkeypatch, thread_count, excused):
     """Five busy threads share one core, and some of them belong to the node."""
-    times = {str(thread): delays.CpuTime(10, 40) for thread in range(thread_count)}
-    monkeypatch.setattr(delays, "cpu_times", lambda _pid: times)
-    assert delays.cpu_wait_ns(pid=1) == excused
+    times = {str(thread): machine_lag.CpuTime(10, 40) for thread in range(thread_count)}
+    monkeypatch.setattr(machine_lag, "cpu_times", lambda _pid: times)
+    assert machine_lag.cpu_wait_ns(pid=1) == excused

@@ -9,7 +9,7 @@ import pytest
 
 from chaosctl.patterns.transactions.outbox.protocol import OutboxMessage, OutboxOptions, Receipt, StepOutcome
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
-from chaosctl.search.schedules import FaultSite, PlacedFault
+from chaosctl.search.fault_sites import FaultSite, PlacedFault
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.conftest import text_of
 

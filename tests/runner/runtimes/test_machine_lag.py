@@ -2,8 +2,8 @@
 
 import pytest
 
-from chaosctl.runner.runtimes import delays
-from chaosctl.runner.runtimes.delays import CpuTime, DelayMonitor
+from chaosctl.runner.runtimes import machine_lag
+from chaosctl.runner.runtimes.machine_lag import CpuTime, DelayMonitor
 from chaosctl.support.units import NS_PER_MS
 
 WINDOW_MS = 50
@@ -20,9 +20,9 @@ def watched(monkeypatch):
         def cpu_times(name):
             return {name: CpuTime(*(window * each * NS_PER_MS for each in times_ms[name]))}
 
-        monkeypatch.setattr(delays, "cpu_times", cpu_times)
-        monkeypatch.setattr(delays, "core_count", lambda: 2)
-        monkeypatch.setattr(delays, "idle_ns_by_core", lambda: dict.fromkeys("01", window * idle_ms * NS_PER_MS))
+        monkeypatch.setattr(machine_lag, "cpu_times", cpu_times)
+        monkeypatch.setattr(machine_lag, "core_count", lambda: 2)
+        monkeypatch.setattr(machine_lag, "idle_ns_by_core", lambda: dict.fromkeys("01", window * idle_ms * NS_PER_MS))
         monitor = DelayMonitor(1, lambda: window * WINDOW_MS * NS_PER_MS)
         monitor.pids_by_name = lambda: {name: name for name in times_ms}
         monitor.take()

@@ -6,8 +6,8 @@ waits for a trigger. The fixture `catalogue`, in `conftest.py`, has toy patterns
 
 import pytest
 
-from chaosctl.experiment.drawing import ASCII, draw_schedule, glyphs_for
 from chaosctl.experiment.load import load
+from chaosctl.experiment.schedule_chart import ASCII, draw_schedule, glyphs_for
 from tests.experiment.conftest import MINIMAL_EXPERIMENT
 
 SCHEDULE = """
