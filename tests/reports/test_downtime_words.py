@@ -34,7 +34,7 @@ def screen(text, threshold="", seed=1, rate=None):
 
 
 def test_a_run_without_an_outage_says_so_before_it_gives_the_resolution():
-    assert re.search(r"downtime no outage seen \(resolution 0\.\d\d s\)", screen(SINGLE))
+    assert re.search(r"downtime no outage seen \(measurement resolution 0\.\d\d s\)", screen(SINGLE))
 
 
 def test_a_range_that_names_a_fault_has_the_bounds_of_that_outage():

@@ -69,7 +69,7 @@ def test_summary_of_stalls_within_the_timeout_shows_that_clients_waited(store):
 @pytest.mark.thorough
 def test_the_downtime_of_a_minority_stands_beside_that_of_the_system(store):
     downtime = summary_of(store(run_with_isolated_node(), PASS)).downtime
-    assert downtime.value.startswith("no outage seen for the majority (resolution 0.0")
+    assert downtime.value.startswith("no outage seen for the majority (measurement resolution 0.0")
     assert " s), 1.00 s for the clients of n" in downtime.value
 
 
