@@ -86,7 +86,7 @@ class PlacedFault(NamedTuple):
     action: PointAction | MessageAction
 
     def __str__(self) -> str:
-        """Return the fault in words, such as "n1 crashes after sending vote (occurrence 2)"."""
+        """Return the fault in words, such as `n1 crashes after sending "vote" (occurrence 2)`."""
         site = self.site
         step = point_words(site.name) if site.is_point else f'"{site.name}" from {site.node} to {site.dest}'
         if site.nth > 1:

@@ -28,7 +28,13 @@ def report_of(run, *, show_all=False):
 def test_a_duplicate_delivery_is_told_once(proven):
     run = proven("outbox/not-idempotent")
     text = report_of(run)
-    order = ["n2 crashed before sending delivered, so 1 transfer", "✗ consistency", "How it failed", "Checks:", "Next"]
+    order = [
+        'n2 crashed before sending "delivered", so 1 transfer',
+        "✗ consistency",
+        "How it failed",
+        "Checks:",
+        "Next",
+    ]
     assert sorted(order, key=text.index) == order
     assert len(text.splitlines()) <= 55
     assert re.search(r"a1 on n2 +100 +110 +120 +✗ \+10", text), "the file transfers 10 to an account with 100"

@@ -164,7 +164,7 @@ class Push(Message):
 
     states: dict[str, State]
 
-    caption = "gossip: my versions"
+    caption = "anti-entropy digest"
     is_periodic = True
 
 

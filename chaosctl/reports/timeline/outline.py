@@ -4,7 +4,7 @@
     ├─►│  │  0.529 s  Try: reserve what this transaction needs
     ✗  │  │  0.533 s  n1 (transaction-manager) crashes
     ●  │  │  1.133 s  n1 restarts
-    ├─►│  │  1.133 s  Confirm, to each: commit the reservation
+    ├─►│  │  1.133 s  Confirm, to all: commit the reservation
 
 The facts alone look the same for many protocols, and the sequence diagram is too long for a first screen. So a pattern
 names the few messages and events that make it what it is, in `Pattern.key_steps`. Other systems have no outline.

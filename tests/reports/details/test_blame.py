@@ -46,7 +46,7 @@ def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, n
 
 def test_only_the_needed_fault_is_followed_by_so(proven):
     summary = summary_of(proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent"))))
-    assert summary.sentence == "n2 crashed before sending delivered, so 1 transfer was applied twice."
+    assert summary.sentence == 'n2 crashed before sending "delivered", so 1 transfer was applied twice.'
     assert summary.fault.note == "not needed: the failure also happens without it"
 
 

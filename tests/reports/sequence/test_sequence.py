@@ -26,7 +26,7 @@ FIGURES = {
         "n1>n2,n3 prepare",
         "n2,n3>n1 vote yes",
         "n1>n2 commit$",
-        "n1 crash after sending commit; not fsynced: commit/",
+        'n1 crash after sending "commit"; not fsynced: commit/',
         "n2 commits",
         r"n3>!n1 inquire \(\d times\)",
         "n1 restart",
@@ -57,7 +57,7 @@ FIGURES = {
     "paxos/promise-unsynced": [
         r"n1>n2 accept 1.n1, value 1 \(delayed\)",
         "n2>n3 promise 1.n3",
-        "n2 crash after sending promise; not fsynced: promised",
+        'n2 crash after sending "promise"; not fsynced: promised',
         r"n1>n2 accept 1.n1, value 1 \(arrives late\)",
         "n1 sees value 1 chosen",
         "n3 sees value 2 chosen",
