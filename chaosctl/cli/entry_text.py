@@ -163,7 +163,7 @@ def _triggers_section(when: Triggers) -> list[str]:
     if when.failpoint:
         lines.append(f'  when = {{ failpoint = "{when.failpoint[0]}:pre" }}')
     sending = "Each send is a failpoint too: ROLE.send.MESSAGE, and likewise reply and rpc."
-    return [*lines, "", sending, '":pre" is before a failpoint, and ":post" after it, or after an rpc\'s response.']
+    return [*lines, "", sending, '":pre" is before its step, and ":post" after it, or after an rpc\'s response.']
 
 
 def _description_lines(text: str) -> list[str]:

@@ -24,7 +24,7 @@ SCREEN_LINES = 40
 POINTS_OF_NO_RETURN = {
     "two-phase-commit": {"coordinator": "logging its decision", "participant": "voting yes"},
     "tcc": {"coordinator": "logging its decision", "participant": "acknowledging Try"},
-    "saga": {"coordinator": "logging the saga,", "participant": "receiving the credit"},
+    "saga": {"orchestrator": "logging the saga,", "participant": "receiving the credit"},
     "outbox": {"producer": "its local commit", "consumer": "receiving the message"},
     "transactional-message": {
         "producer": "its local commit",
@@ -104,7 +104,7 @@ def test_default_page_has_one_line_for_each_step(pattern):
     [
         ("two-phase-commit", "coordinator", "all prepared", "locked on n2 and n3 on restart .*presumed abort"),
         ("two-phase-commit", "coordinator", "sending the first commit", "down n2 committed; rows stayed locked on n3"),
-        ("two-phase-commit", "coordinator", "all participants did", "unprepared work on restart nothing"),
+        ("two-phase-commit", "coordinator", "all participants updated", "unprepared update on restart nothing"),
         ("tcc", "coordinator", "the first Try", "Cancel.*n2 released.*n3 had nothing to release"),
         ("saga", "participant", "committing the debit", "sees failure.*on restart .*n2 refunded"),
         ("outbox", "consumer", "its local commit", "sees success on restart .*relay.*ignored the duplicate"),

@@ -103,7 +103,7 @@ def test_only_what_a_program_makes_up_becomes_a_wildcard(paths, expected):
         (settings(crash("store.flush:pre")), "are its file system calls"),
         (settings(crash("recovery.truncate log:pre")), "put a crash"),
         (settings(crash("truncate log:pre", ", sole_copy = true")), "at least three"),
-        (settings(crash("truncate log:pre", ', signal = "TERM"')), "past the point"),
+        (settings(crash("truncate log:pre", ', signal = "TERM"')), "past the failpoint"),
         (settings(crash("truncate log:pre").replace('"crash"', '"pause"')), "can only trigger a crash"),
         (settings(crash("n1/truncate log:pre", target="all")), "kills the node that makes the call"),
     ],

@@ -236,7 +236,7 @@ def test_a_growing_value_is_recorded_once_and_only_up_to_the_limit(growth):
 
 
 @pytest.mark.parametrize(
-    ("read_ledger", "message"),
+    ("statement", "message"),
     [
         ("1 / 0", "ZeroDivisionError"),
         ('nodes["n1"].nummer', 'AttributeError: a node has no variable "nummer". It shows: number, log'),
@@ -245,9 +245,9 @@ def test_a_growing_value_is_recorded_once_and_only_up_to_the_limit(growth):
         ('nodes.pop("n1")', "TypeError: an invariant must not change"),
     ],
 )
-def test_an_error_in_an_invariant_shows_its_line(ledger, message):
-    write_toy(rule=f'copy.deepcopy(nodes["n1"].log).append(1)\n{ledger}')
-    with pytest.raises(chaosctl.ChaosctlError, match=f"in your code: toy.py, line {line_of(ledger)}: {message}"):
+def test_an_error_in_an_invariant_shows_its_line(statement, message):
+    write_toy(rule=f'copy.deepcopy(nodes["n1"].log).append(1)\n{statement}')
+    with pytest.raises(chaosctl.ChaosctlError, match=f"in your code: toy.py, line {line_of(statement)}: {message}"):
         run()
 
 
