@@ -13,7 +13,7 @@ RENAMES = {
         "acknowledged-copied": ["replicated-before-ack"],
         "durable-answers": ["fsync-before-ack"],
         "statement-order": ["linearizable-ledger"],
-        "minority-silent": ["quorum-required"],
+        "minority-silent": ["no-minority-progress"],
         "majority-goes-on": ["majority-available"],
         "quorum-backed": ["elected-by-quorum"],
         "single-effect": ["idempotency"],
@@ -50,7 +50,8 @@ RENAMES = {
         "manual-means-manual": ["no-automatic-failover"],
         "reconciles-exactly": ["reconciliation"],
         "answers": ["well-formed-responses"],
-        "local-conservation": ["reads-match-commits"],
+        "local-conservation": ["local-read-atomicity"],
+        "quorum-required": ["no-minority-progress"],
     },
     "metric": {
         "detect-time": ["detection-time"],
@@ -177,6 +178,7 @@ RENAMES = {
     "failpoint": {
         "participant.local": ["participant.local-commit"],
         "participant.mark": ["participant.mark-sent"],
+        "resource-manager.work": ["resource-manager.xa-branch"],
     },
     "operation": {
         "statement": ["read_ledger"],

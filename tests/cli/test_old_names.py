@@ -22,6 +22,7 @@ CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"
 
 RAFT = 'system.pattern = "raft"\n'
 OUTBOX = 'system.pattern = "outbox"\n'
+XA = 'system.pattern = "two-phase-commit"\n'
 SERVICE = """system.service.start = "./store {port}"
 system.service.operations.read = { get = "/{key}" }
 system.service.operations.write = { put = "/{key}", body = "{value}" }
@@ -59,6 +60,7 @@ KEY_SETTINGS = {
     "statement": ('system.pattern = "split-brain"\n', 'workload.script=[{ at = "1s", f = "statement" }]'),
     "participant.local": (OUTBOX, 'faults=[{ kind = "crash", when.failpoint = "participant.local:pre" }]'),
     "participant.mark": (OUTBOX, 'faults=[{ kind = "crash", when.failpoint = "participant.mark:pre" }]'),
+    "resource-manager.work": (XA, 'faults=[{ kind = "crash", when.failpoint = "resource-manager.work:pre" }]'),
     "takeover": (RAFT, 'faults=[{ kind = "crash", target = "leader", until = "takeover" }]'),
 }
 

@@ -44,7 +44,7 @@ BULLY = (
         pattern="bully",
         name="minority-serves",
         edits=(Edit("BullyOptions.is_quorum", old='if self.quorum == "none":', new="if True:"),),
-        check="quorum-required",
+        check="no-minority-progress",
         schedule="bully/leader-in-minority",
     ),
     # A late announcement of an old term counts as current.

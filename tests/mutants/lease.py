@@ -106,8 +106,8 @@ LEASE = (
                 new="if self.is_leading:",
             ),
         ),
-        check="quorum-required",
-        schedule="lease/quorum-required",
+        check="no-minority-progress",
+        schedule="lease/no-minority-progress",
     ),
     # The resource forgets the highest token in a restart.
     Mutant(

@@ -65,7 +65,7 @@ RING = (
         edits=(
             Edit("RingMember.is_quorum", old="return len(members) >= majority(len(self.members))", new="return True"),
         ),
-        check="quorum-required",
+        check="no-minority-progress",
         schedule="ring/leader-in-minority",
     ),
     # A restart forgets the term.

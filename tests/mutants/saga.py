@@ -82,7 +82,7 @@ SAGA = (
                 """,
             ),
         ),
-        check="reads-match-commits",
+        check="local-read-atomicity",
         schedule="saga/order",
         overrides=('disk.sync="5ms"',),
     ),

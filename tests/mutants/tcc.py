@@ -105,7 +105,7 @@ TCC = (
                 """,
             ),
         ),
-        check="reads-match-commits",
+        check="local-read-atomicity",
         schedule="tcc/no-fault",
     ),
 )

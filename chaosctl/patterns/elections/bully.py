@@ -374,7 +374,7 @@ BULLY = Pattern(
         "election-safety",
         "monotonic-terms",
         "fencing",
-        "quorum-required",
+        "no-minority-progress",
         "eventual-leader",
         "leader-agreement",
     ),

@@ -359,7 +359,7 @@ RING = Pattern(
         "election-safety",
         "monotonic-terms",
         "fencing",
-        "quorum-required",
+        "no-minority-progress",
         "eventual-leader",
         "leader-agreement",
     ),

@@ -23,12 +23,12 @@ def isolate(node: str, duration: str) -> str:
 def test_a_minority_without_clients_is_not_applicable(simulate):
     run = simulate(LEASE, 3, [isolate("n3", "2s")])
     assert run.verdict == "pass", run.why
-    assert "quorum-required" not in run.finished.verdict.checks
-    assert "Not applicable: quorum-required" in " ".join(untested_notes(run.finished.recording))
+    assert "no-minority-progress" not in run.finished.verdict.checks
+    assert "Not applicable: no-minority-progress" in " ".join(untested_notes(run.finished.recording))
 
 
 def test_a_check_that_the_file_names_is_never_skipped(simulate):
-    run = simulate(LEASE, 3, [isolate("n3", "2s"), 'expect.checks=["quorum-required"]'])
+    run = simulate(LEASE, 3, [isolate("n3", "2s"), 'expect.checks=["no-minority-progress"]'])
     assert run.verdict == "unknown"
     assert "Remove this check" in run.why
 
@@ -37,4 +37,4 @@ def test_a_minority_whose_clients_had_no_time_is_unknown_until_the_advice_is_fol
     run = simulate(LEASE, 3, [isolate("n2", "401ms")])
     assert run.verdict == "unknown"
     assert "Isolate n2 for at least 1.4 s" in run.why
-    assert simulate(LEASE, 3, [isolate("n2", "1.4s")]).finished.verdict.checks["quorum-required"].result == "pass"
+    assert simulate(LEASE, 3, [isolate("n2", "1.4s")]).finished.verdict.checks["no-minority-progress"].result == "pass"

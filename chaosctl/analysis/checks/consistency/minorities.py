@@ -1,4 +1,4 @@
-"""The check `quorum-required`: during a partition, a side without a majority completes no operation.
+"""The check `no-minority-progress`: during a partition, a side without a majority completes no operation.
 
 A system that chooses consistency must stop serving there, because the other side may have elected a new leader:
 
@@ -38,7 +38,7 @@ class _MinorityHasClients:
         return not_applicable(recording, "No minority side has clients.")
 
 
-class QuorumRequired:
+class NoMinorityProgress:
     """No progress without a quorum: the minority side of a partition completes no operation that starts there.
 
     Only voting members count, with the pattern's own quorum. With `tie_breaker`, half of them is enough on the side of

@@ -117,7 +117,7 @@ OUTBOX = Pattern(
         "no-overdraft",
         "reconciliation",
         "valid-transitions",
-        "reads-match-commits",
+        "local-read-atomicity",
         "no-spurious-aborts",
     ),
     work_fields=("gid", "message"),

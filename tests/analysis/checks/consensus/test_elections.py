@@ -214,7 +214,7 @@ def test_minority_does_not_serve(query, groups, verdict):
     start_ms, end_ms, node = query
     run = RecordingBuilder().fault(1000, 2000, groups=groups)
     run.call("who-leads", start_ms, end_ms, node=node)
-    assert run.check("quorum-required").result == verdict
+    assert run.check("no-minority-progress").result == verdict
 
 
 @pytest.mark.parametrize(("node", "verdict"), [("n1", "pass"), ("n3", "fail")])
@@ -222,13 +222,13 @@ def test_tie_breaker_decides_between_halves(node, verdict):
     run = RecordingBuilder(nodes=4, options={"tie_breaker": "n2"})
     run.fault(1000, 2000, groups=[["n1", "n2"], ["n3", "n4"]])
     run.call("who-leads", 1100, 1150, node=node).call("who-leads", 1200, 1250, "fail:abort", node="n3")
-    assert run.check("quorum-required").result == verdict
+    assert run.check("no-minority-progress").result == verdict
 
 
 def test_the_size_of_a_minority_counts_only_voters():
     run = RecordingBuilder(nodes=5, members=("n1", "n2", "n3")).call("who-leads", 1100, 1150, node="n4")
     run.fault(1000, 2000, groups=[["n1", "n4", "n5"], ["n2", "n3"]])
-    assert run.check("quorum-required").why.endswith("had no majority (1 of 3 voters).")
+    assert run.check("no-minority-progress").why.endswith("had no majority (1 of 3 voters).")
 
 
 def test_followers_reveal_a_second_leader():
