@@ -50,7 +50,7 @@ RENAMES = {
         "manual-means-manual": ["no-automatic-failover"],
         "reconciles-exactly": ["reconciliation"],
         "answers": ["well-formed-responses"],
-        "local-conservation": ["local-read-atomicity"],
+        "local-conservation": ["per-node-read-atomicity"],
         "quorum-required": ["no-minority-progress"],
     },
     "metric": {
@@ -178,7 +178,7 @@ RENAMES = {
     "failpoint": {
         "participant.local": ["participant.local-commit"],
         "participant.mark": ["participant.mark-sent"],
-        "resource-manager.work": ["resource-manager.xa-branch"],
+        "resource-manager.work": ["resource-manager.update-and-prepare"],
     },
     "operation": {
         "statement": ["read_ledger"],

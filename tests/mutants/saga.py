@@ -82,7 +82,7 @@ SAGA = (
                 """,
             ),
         ),
-        check="local-read-atomicity",
+        check="per-node-read-atomicity",
         schedule="saga/order",
         overrides=('disk.sync="5ms"',),
     ),

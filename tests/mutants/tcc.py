@@ -105,7 +105,7 @@ TCC = (
                 """,
             ),
         ),
-        check="local-read-atomicity",
+        check="per-node-read-atomicity",
         schedule="tcc/no-fault",
     ),
 )

@@ -245,7 +245,7 @@ TWO_PHASE_COMMIT = (
                 """,
             ),
         ),
-        check="local-read-atomicity",
+        check="per-node-read-atomicity",
         schedule="two-phase-commit/no-fault",
         # A commit must fall between the two halves.
         overrides=("workload.rate=300", "duration='1s'"),

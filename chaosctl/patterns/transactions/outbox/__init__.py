@@ -117,7 +117,7 @@ OUTBOX = Pattern(
         "no-overdraft",
         "reconciliation",
         "valid-transitions",
-        "local-read-atomicity",
+        "per-node-read-atomicity",
         "no-spurious-aborts",
     ),
     work_fields=("gid", "message"),
