@@ -41,7 +41,7 @@ def describe_adaptations(experiment: Experiment, timeouts: Timeouts) -> Iterator
     for cause, changes in changes_by_cause.items():
         yield f"{join_names(changes)}, because of {cause}"
     if start_s := experiment.moved_start_s:
-        yield f"proposals begin at {start_s:g} s, so that the first fault meets an open decision"
+        yield f"proposals begin at {start_s:g} s, so that the first fault meets an undecided value"
 
 
 def check_adapted_thresholds(scope: Scope, experiment: Experiment, timeouts: Timeouts) -> None:

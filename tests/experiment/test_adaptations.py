@@ -165,7 +165,7 @@ CRASH = '{ kind = "crash", target = "n2", at = "2s", %s }'
         ),
         (
             file_of("paxos", CRASH % 'duration = "1s"'),
-            "proposals begin at 2 s, so that the first fault meets an open decision",
+            "proposals begin at 2 s, so that the first fault meets an undecided value",
         ),
         (file_of("paxos", CRASH % 'duration = "1s"', rest='workload.options.start = "2s"'), ""),
     ],
@@ -196,7 +196,7 @@ def test_a_latency_says_that_it_includes_resends(is_sticky):
 
 # The two questions of Paxos.
 
-OPEN = 'a decision that was open during "crash"'
+OPEN = 'a value that was not yet chosen before "crash"'
 CHOSEN = 'a value that was chosen before "crash"'
 MAJORITY = '{ kind = "crash", target = "majority", at = "1s", duration = "200ms", disk = "%s" }'
 

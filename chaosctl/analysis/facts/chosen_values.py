@@ -40,8 +40,8 @@ def first_choices(recording: Recording) -> list[list[Accepted]]:
 def advice_for_open_decision(row: FaultRow) -> str:
     """Return how to aim a fault that has missed the decision at that decision, without a full stop."""
     if row.fault.when or row.fault.after:  # Its start may move with the proposals.
-        return "To test an open decision, give the fault a fixed time, and set workload.options.start to that time"
-    return f'To test an open decision, set workload.options.start = "{row.time / NS_PER_S:g}s"'
+        return "To test an undecided value, give the fault a fixed time, and set workload.options.start to that time"
+    return f'To test an undecided value, set workload.options.start = "{row.time / NS_PER_S:g}s"'
 
 
 def advice_for_chosen_value(start_s: float) -> str:

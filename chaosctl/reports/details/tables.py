@@ -49,7 +49,7 @@ DEFAULT_METRICS = (
     "lost-writes",
     "stale-reads",
     "failover-time",
-    "recovery-after-fault",
+    "recovery-delay-after-heal",
     "decision-latency",
     "latency-p50",
     "latency-p95",

@@ -17,7 +17,7 @@ CLIENT_METRICS = (
     "latency-p95",
     "throughput",
     "downtime",
-    "recovery-after-fault",
+    "recovery-delay-after-heal",
     "lost-writes",
     "stale-reads",
     "convergence-time",

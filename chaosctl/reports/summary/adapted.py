@@ -1,6 +1,6 @@
 """The rows that say how a run differs from what its file seems to describe, and what a run of Paxos has tested.
 
-    tested    a decision that was open during "crash". To test a chosen value, set workload.options.start = "0s"
+    tested    a value that was not yet chosen before "crash". To test a chosen value, set workload.options.start = "0s"
     adapted   protocol timeouts 2 times as long, because of a round trip of 22 ms; "crash" cut short at 3 s, ...
 
 Single-decree Paxos decides once, so a fault can ask it only one of two questions: whether it reaches a decision in
@@ -57,11 +57,11 @@ def question_rows(recording: Recording) -> Iterator[SummaryRow]:
     if before_proposals:
         advice = advice_for_open_decision(before_proposals[0].row)
         if before_proposals[0].start_ns >= to_ns(start_s):  # It fell between that start and the first proposal.
-            advice = "To test an open decision, let the fault last longer"
+            advice = "To test an undecided value, let the fault last longer"
         yield _question_row(f"no decision during {_names(before_proposals)}, as proposals had not begun", advice)
     if during_decision:
         advice = advice_for_chosen_value(start_s)
-        yield _question_row(f"a decision that was open during {_names(during_decision)}", advice)
+        yield _question_row(f"a value that was not yet chosen before {_names(during_decision)}", advice)
     if after_choice:
         advice = advice_for_open_decision(after_choice[0].row)
         yield _question_row(f"a value that was chosen before {_names(after_choice)}", advice)

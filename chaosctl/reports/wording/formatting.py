@@ -52,7 +52,7 @@ OF_CLIENT_TIME = "of the clients' time"
 Availability is then a share of time and not of operations, because one hanging operation holds back many others.
 """
 
-CLIENT_KINDS = {"failover": "clients that fail over", "sticky": "sticky clients"}
+CLIENT_KINDS = {"failover": "clients that retry on other nodes", "sticky": "sticky clients"}
 """How reports name the values of `client_kind`. Availability depends on it as much as on the system."""
 
 CLOSED_LOOP_NOTE = (

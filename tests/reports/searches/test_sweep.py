@@ -109,7 +109,8 @@ def test_headline_has_the_worst_verdict(changes, word):
 def test_system_and_median_run_are_shown():
     lines = render_with().splitlines()
     assert lines[2] == (
-        "  Tested: raft (broken variant forgets), 3 nodes, clients that fail over, simulation, seeds from 0, "
+        "  Tested: raft (broken variant forgets), 3 nodes, "
+        "clients that retry on other nodes, simulation, seeds from 0, "
         "200.0 seeds per second"
     )
     assert lines[3:5] == ["  Faults that had an effect: crash 6,000", "  Leader changes: 4,000"]

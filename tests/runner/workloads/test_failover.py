@@ -179,7 +179,7 @@ def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize(
-    ("arguments", "words"), [([], "clients that fail over"), (["--set", STICKY], "sticky clients")]
+    ("arguments", "words"), [([], "clients that retry on other nodes"), (["--set", STICKY], "sticky clients")]
 )
 def test_reports_say_which_clients_ran(program, tmp_path, arguments, words):
     (tmp_path / "raft.toml").write_text(RAFT.replace('"6s"', '"500ms"'))
