@@ -22,7 +22,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.support import progress
 from chaosctl.support.errors import ExitCode, RunError
 from chaosctl.support.machine import core_count
-from chaosctl.support.process_tree import signal_when_orphaned
+from chaosctl.support.process_tree import die_with_parent
 
 POLL_S = 0.1
 
@@ -90,7 +90,7 @@ def _start_worker(plans: Sequence[Plan], stop: Event) -> None:
     _plans, _stop = plans, stop
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # A simulation handles both signals while it runs.
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    signal_when_orphaned(signal.SIGKILL)
+    die_with_parent()
 
 
 def _simulate(number: int, results: Path) -> SavedRun:

@@ -73,6 +73,12 @@ def signal_when_orphaned(signal_number: int) -> None:
         call_libc("prctl", PR_SET_PDEATHSIG, signal_number, 0, 0, 0)
 
 
+def die_with_parent() -> None:
+    """Have this process killed when its parent ends. Only Linux can, and Windows does not even have SIGKILL."""
+    if sys.platform == "linux":
+        signal_when_orphaned(signal.SIGKILL)
+
+
 def adopt_orphans() -> None:
     """Keep the daemons that our children start among our `descendants`. The caller must reap them."""
     os.environ.update(ancestor_variables(os.getpid()))

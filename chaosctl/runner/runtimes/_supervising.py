@@ -52,6 +52,7 @@ from chaosctl.support.libc import libc
 from chaosctl.support.process_tree import (
     adopt_orphans,
     descendants,
+    die_with_parent,
     orphans_of,
     signal_group,
     signal_tree,
@@ -259,7 +260,7 @@ def _set_up_child(descriptors: list[int], supervisor_pid: int) -> None:
     for number, descriptor in enumerate(descriptors):
         os.dup2(descriptor, number)
         os.close(descriptor)
-    signal_when_orphaned(signal.SIGKILL)
+    die_with_parent()
     if os.getppid() != supervisor_pid:  # The supervisor exited before that took effect.
         os.kill(os.getpid(), signal.SIGKILL)
 
