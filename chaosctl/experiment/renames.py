@@ -55,7 +55,7 @@ RENAMES = {
     },
     "metric": {
         "detect-time": ["detection-time"],
-        "recovery-time": ["recovery-delay-after-heal"],
+        "recovery-time": ["recovery-after-fault"],
         "elections": ["leader-changes"],
         "damaging-writes": ["unfenced-writes"],
         "busy-share": ["utilization"],
@@ -66,7 +66,6 @@ RENAMES = {
         "ballots-wasted": ["failed-ballots"],
         "overdrawn": ["overdraft"],
         "time-to-chosen": ["time-to-consensus"],
-        "recovery-after-fault": ["recovery-delay-after-heal"],
     },
     "pattern": {
         "message-transaction": ["transactional-message"],

@@ -246,7 +246,7 @@ def test_evidence_does_not_repeat_the_time(store):
 def test_a_threshold_line_marks_a_lower_bound(store):
     builder, verdict = failed_run()
     bound = {
-        "metric": "recovery-delay-after-heal",
+        "metric": "recovery-after-fault",
         "max": 1,
         "value": 2,
         "is_lower_bound": True,
@@ -254,4 +254,4 @@ def test_a_threshold_line_marks_a_lower_bound(store):
         "result": "fail",
     }
     verdict["thresholds"].append(bound)
-    assert "recovery-delay-after-heal >= 2" in unwrapped(terminal_report(store(builder, verdict), show_all=True))
+    assert "recovery-after-fault >= 2" in unwrapped(terminal_report(store(builder, verdict), show_all=True))

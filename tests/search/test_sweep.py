@@ -306,8 +306,8 @@ def test_seed_of_a_damaged_line_runs_again(passing_experiment, tmp_path, damaged
 
 
 def test_a_quantile_that_an_unended_outage_may_raise_is_a_lower_bound(passing_experiment):
-    key = "recovery-delay-after-heal/all"
+    key = "recovery-after-fault/all"
     results = [passed(seed, metrics={key: seconds}) for seed, seconds in enumerate([1.0, 2.0, 3.0, 4.0, 5.0])]
     results[3].lower_bounds = (key,)
     metrics = as_document(Sweep(passing_experiment, SweepOptions(), results), {})["metrics"]
-    assert metric_rows(metrics, [key])[1] == ["recovery-delay-after-heal", "1 s", "1 s", "3 s", ">= 5 s", ">= 5 s"]
+    assert metric_rows(metrics, [key])[1] == ["recovery-after-fault", "1 s", "1 s", "3 s", ">= 5 s", ">= 5 s"]

@@ -92,7 +92,7 @@ def _finder_for(threshold: ThresholdResult) -> _Finder | None:
         "latency-max": _slow,
         "operations": _of_type,
         "downtime": _of_longest_outage,
-        "recovery-delay-after-heal": _after_faults,
+        "recovery-after-fault": _after_faults,
         "stale-reads": _stale,
         "lost-writes": _lost,
     }

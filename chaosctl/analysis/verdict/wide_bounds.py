@@ -73,7 +73,7 @@ def explain_wide_bounds(
 
 
 def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> list[OutageEstimate]:
-    if threshold.metric == "recovery-delay-after-heal":
+    if threshold.metric == "recovery-after-fault":
         return recoveries_of(recording)
     if threshold.metric != "downtime":
         return []

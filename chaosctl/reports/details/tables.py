@@ -49,7 +49,7 @@ DEFAULT_METRICS = (
     "lost-writes",
     "stale-reads",
     "failover-time",
-    "recovery-delay-after-heal",
+    "recovery-after-fault",
     "decision-latency",
     "latency-p50",
     "latency-p95",

@@ -38,7 +38,7 @@ from chaosctl.support.units import NS_PER_S, to_ns
 
 METRICS_BY_GROUP = {
     "Consistency": ("convergence-time", "dual-leader-time", "siblings"),
-    "Downtime": ("downtime", "detection-time", "failover-time", "recovery-delay-after-heal", "leader-convergence-time"),
+    "Downtime": ("downtime", "detection-time", "failover-time", "recovery-after-fault", "leader-convergence-time"),
     "Availability": ("availability",),
 }
 COST = "Cost"

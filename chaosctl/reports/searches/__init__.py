@@ -17,7 +17,7 @@ CLIENT_METRICS = (
     "latency-p95",
     "throughput",
     "downtime",
-    "recovery-delay-after-heal",
+    "recovery-after-fault",
     "lost-writes",
     "stale-reads",
     "convergence-time",

@@ -68,7 +68,7 @@ WORDINGS = {
     "downtime": _Wording("was down for {}", "for {}"),
     "failover-time": _Wording("needed {} for the failover", "{}"),
     "detection-time": _Wording("suspected its leader after {}", "after {}"),
-    "recovery-delay-after-heal": _Wording("recovered in {}", "in {}"),
+    "recovery-after-fault": _Wording("recovered in {}", "in {}"),
     "convergence-time": _Wording("took {} to make its slowest write visible everywhere", "{}"),
     "in-doubt-time": _Wording("left a participant in doubt for {}", "for {}"),
     "dual-leader-time": _Wording("had several leaders for {}", "for {}"),

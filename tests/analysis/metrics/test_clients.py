@@ -56,7 +56,7 @@ def test_half_downtime_gives_half_availability(simulate, grace_s):
     assert ok[:3] == about([100, 0, 100 + 100 * grace_s], tolerance=4)
     assert sum(ok[:3]) == ok[3]
     assert run.metric("downtime") == about(2, tolerance=0.1)
-    assert run.metric("recovery-delay-after-heal") == 0
+    assert run.metric("recovery-after-fault") == 0
 
 
 @pytest.mark.thorough
@@ -254,7 +254,7 @@ def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure
     run = call_every_100_ms(RunBuilder().fault(1000, 2000), node="n2")
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
     call_every_100_ms(run, fails=lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
-    row = run.metric("recovery-delay-after-heal")
+    row = run.metric("recovery-after-fault")
     assert (row.bounds[0], row.is_lower_bound) == (about((last_failure_ms - 2000) / 1000), is_lower_bound)
 
 

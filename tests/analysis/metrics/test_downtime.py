@@ -101,7 +101,7 @@ def test_a_threshold_between_the_bounds_names_a_rate_that_decides_it(simulate, n
 @pytest.mark.thorough
 def test_an_overload_that_ends_only_with_the_load_is_a_lower_bound(simulate):
     metrics = simulate("capacity/retry-storm", overrides=["duration=7s"]).finished.metrics
-    assert [metrics.find(name).is_lower_bound for name in ("downtime", "recovery-delay-after-heal")] == [True, True]
+    assert [metrics.find(name).is_lower_bound for name in ("downtime", "recovery-after-fault")] == [True, True]
 
 
 # Outages of a model, whose every operation is known.

@@ -1,4 +1,4 @@
-"""`downtime`, `recovery-delay-after-heal` and `availability` against a truth that each test draws first. Times are in
+"""`downtime`, `recovery-after-fault` and `availability` against a truth that each test draws first. Times are in
 ms.
 
 What holds for every load is a Hypothesis property. What holds only with a high probability is tried on fixed seeds:
@@ -195,10 +195,7 @@ def test_a_command_that_ends_an_outage_neither_shortens_it_nor_is_blamed(outage,
     helped = record(requests, [crash, command(outage.start_ms + after_ms)])
     downtime = Measured("downtime", helped)
     assert downtime.find().value == downtime.find(fault="crash").value == Measured("downtime", alone).find().value
-    assert (
-        Measured("recovery-delay-after-heal", helped).find().value
-        == Measured("recovery-delay-after-heal", alone).find().value
-    )
+    assert Measured("recovery-after-fault", helped).find().value == Measured("recovery-after-fault", alone).find().value
     assert downtime.find(fault="operator").value == 0
     assert fault_behind_downtime(helped.recording).row.name == "crash"
 
@@ -208,7 +205,7 @@ def test_a_command_that_ends_an_outage_neither_shortens_it_nor_is_blamed(outage,
 def test_a_command_that_causes_an_outage_is_blamed(outage, load, crash_end_ms):
     run = record(outage.hit(load.requests()), [Fault(200, crash_end_ms), command(outage.start_ms)])
     assert Measured("downtime", run).find(fault="operator").value == pytest.approx(outage.seconds, rel=0.2)
-    assert_not_exaggerated(Measured("recovery-delay-after-heal", run), outage.seconds + precision_s(load))
+    assert_not_exaggerated(Measured("recovery-after-fault", run), outage.seconds + precision_s(load))
     assert fault_behind_downtime(run.recording).row.name == "operator"
 
 
@@ -353,7 +350,7 @@ def test_the_bounds_of_recovery_time_contain_the_truth(outage, load, timeout_ms,
     fault_end_ms = data.draw(st.integers(outage.start_ms + 1, outage.end_ms))
     faults = [Fault(outage.start_ms, fault_end_ms), *data.draw(harmless_faults(outage.start_ms, fault_end_ms))]
     requests = load.requests()
-    recovery = Measured("recovery-delay-after-heal", record(outage.hit(requests), faults, timeout_ms))
+    recovery = Measured("recovery-after-fault", record(outage.hit(requests), faults, timeout_ms))
     true_s = (outage.end_ms - fault_end_ms) / 1000
     assert_not_exaggerated(recovery, true_s + precision_s(load))
     if true_s and is_noticed(outage, requests):
@@ -368,7 +365,7 @@ def test_twenty_even_requests_measure_a_recovery_within_20_percent(recovery, loa
         requests += [Request(at_ms, 2, node="n2") for at_ms in range(0, END_MS, 40)]
     later = Outage(3900, 3940)  # Its failures do not belong to the recovery from the first fault.
     run = record(later.hit(requests), [Fault(300, recovery.start_ms), later.fault], timeout_ms)
-    assert_tight(Measured("recovery-delay-after-heal", run).find(), recovery.seconds)
+    assert_tight(Measured("recovery-after-fault", run).find(), recovery.seconds)
 
 
 @pytest.mark.parametrize("ratio", [0.25, 0.5])
@@ -378,7 +375,7 @@ def test_the_bounds_contain_the_recovery_of_one_shard(ratio):
         shard = Outage(500, draw.randint(2500, 4000))
         requests = seeded_load(draw).requests()
         failing = {each for each in requests if shard.hits(each) and draw.random() < ratio}
-        recovery = Measured("recovery-delay-after-heal", record(with_errors(requests, failing), [Fault(500, 1000)]))
+        recovery = Measured("recovery-after-fault", record(with_errors(requests, failing), [Fault(500, 1000)]))
         assert_not_flattered(recovery, shard.seconds - 0.5)
         assert_not_exaggerated(recovery, shard.seconds - 0.5)
         if ratio == 0.5:
@@ -391,6 +388,6 @@ def test_errors_that_were_as_frequent_before_the_fault_prove_no_recovery_time(ra
     for seed in range(8):
         draw = random.Random(seed)
         requests = [each.failed() if draw.random() < ratio else each for each in seeded_load(draw).requests()]
-        if Measured("recovery-delay-after-heal", record(requests, [Fault(2000, 2500)])).find().value:
+        if Measured("recovery-after-fault", record(requests, [Fault(2000, 2500)])).find().value:
             mistaken.append(seed)
     assert mistaken == []

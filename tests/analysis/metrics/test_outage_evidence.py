@@ -94,7 +94,7 @@ def test_a_request_that_waited_for_a_free_client_proves_nothing_until_it_is_sent
 def test_requests_that_were_all_in_flight_prove_no_recovery_time():
     requests = Load(rate=40, arrivals="bursts", weights=(1, 1, 0), latency_ms=100, seed=66).requests()
     run = record(Outage(1231, 1299, kinds=("write",)).hit(requests), [Fault(1231, 1252)])
-    assert times_ms(run, "recovery-delay-after-heal")[0] <= 1299 - 1252
+    assert times_ms(run, "recovery-after-fault")[0] <= 1299 - 1252
 
 
 def test_errors_under_an_earlier_fault_do_not_explain_an_outage():
@@ -194,8 +194,8 @@ def test_a_failure_at_the_repair_is_ordinary_only_after_a_longer_streak(picture,
 )
 def test_recovery_of_a_picture(picture, expected_ms):
     run = record(drawn(picture), [Fault(500, 950)])
-    assert times_ms(run, "recovery-delay-after-heal") == expected_ms
-    assert not Measured("recovery-delay-after-heal", run).find().is_lower_bound
+    assert times_ms(run, "recovery-after-fault") == expected_ms
+    assert not Measured("recovery-after-fault", run).find().is_lower_bound
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_recovery_of_a_picture(picture, expected_ms):
     [("x." * 25, "unknown"), (f"x{'.' * 16}" * 3, "unknown"), (" " * 50, "unknown"), ("." * 47 + "xx ", "pass")],
 )
 def test_a_recovery_that_no_client_has_seen_meets_no_maximum(picture, verdict):
-    assert Measured("recovery-delay-after-heal", record(drawn(picture), [Fault(500, 950)])).verdict(max=60) == verdict
+    assert Measured("recovery-after-fault", record(drawn(picture), [Fault(500, 950)])).verdict(max=60) == verdict
 
 
 @pytest.mark.parametrize(("fault_ms", "period_ms"), [((150, 2250), (1000, 1500)), ((250, 2150), (250, 2150))])

@@ -43,7 +43,7 @@ def test_times_that_start_at_the_repair_are_exact(simulate):
     metrics = simulate(NOBODY_SWITCHES.format(fault='kind = "crash"', most="1s")).finished.metrics
     assert metrics.find("downtime", phase="faults").is_lower_bound
     assert not metrics.find("downtime", phase="after").is_lower_bound
-    assert not metrics.find("recovery-delay-after-heal").is_lower_bound
+    assert not metrics.find("recovery-after-fault").is_lower_bound
 
 
 SPLIT = 'kind = "partition", groups = [["n1"], ["rest"]]'

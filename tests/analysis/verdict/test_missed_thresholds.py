@@ -101,7 +101,7 @@ def test_an_outage_and_a_recovery_name_only_their_own_operations():
     for at_ms in range(7000, 7600, 100):
         run.call(at_ms, *QUICK_ERROR)
     expected = '6 failed with "connection-broken": clients of n1 called n1 from 7.000 s to 7.500 s.'
-    assert [evidence.text for evidence in judge(run, "recovery-delay-after-heal", max=0.1).evidence[1:]] == [expected]
+    assert [evidence.text for evidence in judge(run, "recovery-after-fault", max=0.1).evidence[1:]] == [expected]
     assert [evidence.text for evidence in judge(run, "downtime", max=0.1).evidence[1:]] == [expected]
 
 

@@ -87,7 +87,7 @@ def test_lagging_node_installs_a_snapshot(simulate):
     run = simulate("multi-paxos/away")
     assert run.verdict == "pass"
     assert run.events("installed")
-    assert run.metric("recovery-delay-after-heal") < 0.8
+    assert run.metric("recovery-after-fault") < 0.8
 
 
 @pytest.mark.conformance

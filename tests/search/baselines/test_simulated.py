@@ -120,7 +120,7 @@ def test_metric_missing_from_most_seeds_is_worse(missing, worse):
 @pytest.mark.parametrize(("unended_before", "unended_now", "worse"), [(0, 20, True), (0, 1, False), (20, 20, False)])
 def test_an_outage_that_never_ended_is_no_improvement(unended_before, unended_now, worse):
     def baseline_of(seconds, unended):
-        key = "recovery-delay-after-heal/all"
+        key = "recovery-after-fault/all"
         passed = {"verdict": "pass", "as_expected": True, "why": "", "metrics": {key: seconds}}
         return from_results(
             "", [SeedResult(seed=n, lower_bounds=(key,) if n < unended else (), **passed) for n in SEEDS]

@@ -78,13 +78,12 @@ def test_a_tiny_shift_in_every_seed_is_no_difference():
 
 
 def test_a_lower_bound_is_never_the_lower_value():
-    unended = column_of(recovery_delay_after_heal__all=1)
+    unended = column_of(recovery_after_fault__all=1)
     for result in unended:
-        result.lower_bounds = ("recovery-delay-after-heal/all",)
-    assert not as_document(comparison_of(unended, column_of(recovery_delay_after_heal__all=2)))["differences"]
+        result.lower_bounds = ("recovery-after-fault/all",)
+    assert not as_document(comparison_of(unended, column_of(recovery_after_fault__all=2)))["differences"]
     assert (
-        "in at least 1 s"
-        in sentences(as_document(comparison_of(unended, column_of(recovery_delay_after_heal__all=0.5))))[0]
+        "in at least 1 s" in sentences(as_document(comparison_of(unended, column_of(recovery_after_fault__all=0.5))))[0]
     )
 
 

@@ -128,7 +128,7 @@ def test_only_significant_differences_are_rated(first, other, expected):
 
 
 def test_rating_follows_the_metrics_direction():
-    assert rate([1.0] * 6, [0.5] * 6, "recovery_delay_after_heal__all") == "better"
+    assert rate([1.0] * 6, [0.5] * 6, "recovery_after_fault__all") == "better"
     assert rate([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
