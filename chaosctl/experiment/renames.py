@@ -50,7 +50,7 @@ RENAMES = {
         "manual-means-manual": ["no-automatic-failover"],
         "reconciles-exactly": ["reconciliation"],
         "answers": ["well-formed-responses"],
-        "local-conservation": ["per-node-read-atomicity"],
+        "local-conservation": ["no-fractured-reads-per-node"],
         "quorum-required": ["no-minority-progress"],
     },
     "metric": {

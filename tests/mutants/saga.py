@@ -82,7 +82,7 @@ SAGA = (
                 """,
             ),
         ),
-        check="per-node-read-atomicity",
+        check="no-fractured-reads-per-node",
         schedule="saga/order",
         overrides=('disk.sync="5ms"',),
     ),

@@ -105,7 +105,7 @@ TCC = (
                 """,
             ),
         ),
-        check="per-node-read-atomicity",
+        check="no-fractured-reads-per-node",
         schedule="tcc/no-fault",
     ),
 )

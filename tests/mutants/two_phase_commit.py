@@ -245,7 +245,7 @@ TWO_PHASE_COMMIT = (
                 """,
             ),
         ),
-        check="per-node-read-atomicity",
+        check="no-fractured-reads-per-node",
         schedule="two-phase-commit/no-fault",
         # A commit must fall between the two halves.
         overrides=("workload.rate=300", "duration='1s'"),

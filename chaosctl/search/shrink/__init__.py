@@ -142,7 +142,7 @@ def _description(result: ShrinkResult) -> str:
     checks = ", ".join(sorted(result.violated))
     if result.is_cut_short:
         return f"A failure of {checks}. Shrinking stopped early, so a smaller experiment may exist."
-    return f"A shrunk failure of {checks}."
+    return f"A small counterexample to {checks}."
 
 
 def _as_document(result: ShrinkResult, path: Path) -> ShrinkDocument:

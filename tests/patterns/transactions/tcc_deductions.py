@@ -30,6 +30,6 @@ DEDUCTING = replace(
     TCC,
     name="deducting",
     roles={**TCC.roles, "participant": Deducting},
-    checks=tuple(check for check in TCC.checks if check != "per-node-read-atomicity"),
+    checks=tuple(check for check in TCC.checks if check != "no-fractured-reads-per-node"),
     broken={},
 )

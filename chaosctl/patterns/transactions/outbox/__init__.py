@@ -117,7 +117,7 @@ OUTBOX = Pattern(
         "no-overdraft",
         "reconciliation",
         "valid-transitions",
-        "per-node-read-atomicity",
+        "no-fractured-reads-per-node",
         "no-spurious-aborts",
     ),
     work_fields=("gid", "message"),

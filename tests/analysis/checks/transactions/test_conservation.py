@@ -25,7 +25,7 @@ def judge_audit(events, balances, begin_ms, end_ms, **options):
     """Return the verdict for one audit of n2 that returned `balances`."""
     run = RecordingBuilder(events, options=OPTIONS | options)
     run.call("audit", begin_ms, end_ms, node="n2", result=balances)
-    return str(run.check("per-node-read-atomicity").result)
+    return str(run.check("no-fractured-reads-per-node").result)
 
 
 @pytest.mark.parametrize(
@@ -83,12 +83,12 @@ def test_every_audit_counts():
     run = RecordingBuilder(TRANSFERS, options=OPTIONS)
     run.call("audit", 50, 60, node="n2", result={"a0": 95, "a2": 105})
     run.call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105}, final=True)
-    result = run.check("per-node-read-atomicity")
+    result = run.check("no-fractured-reads-per-node")
     assert result.why == "An audit of n2 found a0 -5, a2 +5, but the commits of n2 do not explain this."
     assert [item.operations for item in result.evidence] == [(1,)]
 
 
 def test_unknown_without_audits_or_options():
-    assert RecordingBuilder(TRANSFERS, options=OPTIONS).check("per-node-read-atomicity").result == "unknown"
+    assert RecordingBuilder(TRANSFERS, options=OPTIONS).check("no-fractured-reads-per-node").result == "unknown"
     run = RecordingBuilder(TRANSFERS).call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105})
-    assert run.check("per-node-read-atomicity").result == "unknown"
+    assert run.check("no-fractured-reads-per-node").result == "unknown"

@@ -1,8 +1,8 @@
 """Checks of one node's balances at every moment of the run, from its audits and the transactions that it committed.
 
-An *audit* is a client's read of all balances on one node. For `per-node-read-atomicity`, it must include each commit
-before its request, and none after its answer. A commit in between is *concurrent*: the audit may include all of it or
-nothing.
+An *audit* is a client's read of all balances on one node. For `no-fractured-reads-per-node`, it must include each
+commit before its request, and none after its answer. A commit in between is *concurrent*: the audit may include all of
+it or nothing.
 
     a0 and a1 open with 100 each, and a transfer of 5 is concurrent with the audit
     100, 100    allowed
@@ -59,7 +59,7 @@ MAX_CONCURRENT_COMMITS = 10
 """An audit with more concurrent commits is skipped, because every subset of them must be tried."""
 
 
-class PerNodeReadAtomicity:
+class NoFracturedReadsPerNode:
     """Every audit of a node matches its committed transactions, and never sees a partial one.
 
     An audit includes every transaction that was committed before the client requested the audit, and none that was
