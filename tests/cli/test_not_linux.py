@@ -35,7 +35,7 @@ def test_all_that_simulates_works(chaosctl):
         "report --html --junit junit.xml",
         f"sweep {name} --seeds 1 --workers 1",
         f"compare {name} --seeds 1 --vary workload.timeout=1s,2s",
-        "verify single/no-fault --set system.nodes=1 --set verify={timers=0,operations=1}",
+        "verify single/no-fault --set system.nodes=1 --set verify={timers=0,operations=2}",
     ):
         result = chaosctl(*command.split())
         assert (result.returncode, result.stderr) == (0, ""), command

@@ -97,7 +97,8 @@ upgrade = {{ start = {start("new")}, kill_after = "1s" }}"""
         '{ kind = "crash", target = "n1", at = "1.4s", duration = "10ms" }',
     ]
     finished = run(
-        actions, f'duration = "1.5s"\nstepwise = true\nexpect.promise = "cache"\nfaults = [{", ".join(faults)}]'
+        actions,
+        f'duration = "1.5s"\nwait_for_recovery = true\nexpect.promise = "cache"\nfaults = [{", ".join(faults)}]',
     )
 
     assert ends_as(finished.verdict, "pass")
@@ -167,7 +168,7 @@ def test_a_missing_program_of_an_action_is_named_before_the_run(key):
 def test_an_action_may_fail_only_in_a_partition_that_chaosctl_has_drawn(is_drawn, is_doubted):
     partition = '{ kind = "partition", shape = "isolate", target = "n1", at = "1s", duration = "300ms" }'
     faults = f"""faults=[{partition}, {operator("refused", 'at = "1s"')}]"""
-    whole = plan('refused = { post = "/fail" }', 'duration = "2s"\nstepwise = true\nfaults = []')
+    whole = plan('refused = { post = "/fail" }', 'duration = "2s"\nwait_for_recovery = true\nfaults = []')
     whole = whole.with_override("system.nodes=2", faults, f"generated.drawn_faults={is_drawn}")
     finished = run_one(whole, Path("results"), simulate=False)
     cut, action = Phases.of(finished.recording).faults
