@@ -380,3 +380,18 @@ def test_a_key_that_only_a_script_uses_is_probed_too(key):
     workload = plan_of(text_of("raft/crash")).workload
     assert workload.probe_key("write", key).value[0] == key
     assert workload.probe_key("cas", key) is None  # Nobody has seen a value yet.
+
+
+@pytest.mark.parametrize("longest", [1, 4, 100])
+def test_each_key_is_read_back_in_a_transaction_no_longer_than_those_of_the_load(longest):
+    workload = TxnListAppend(TxnOptions(keys=7, longest=longest), NODES, {})
+    for _ in range(10):
+        for write in workload.last_writes(3, Random(1)):
+            workload.outcome(write, {"txn": write.value})
+        workload.canaries.saw_change()
+    assert len(workload.canaries.keys) == 30
+
+    for reads, key_count in ((workload.final(), 37), (workload.read_back(), 30)):
+        assert max(len(read.value) for read in reads) <= longest
+        pairs = {(read.node, key) for read in reads for key in workload.keys_of(read)}
+        assert len(pairs) == len(NODES) * key_count
