@@ -61,9 +61,8 @@ def _promise_for_blamed_crashes(recording: Recording, failed: dict[str, CheckRes
             return ""  # The crash may only have brought out the damage of an administrator's action.
         crashes.append(cause.row.fault)
     if all(crash.is_graceful_shutdown() for crash in crashes):
-        return (
-            ""  # Only graceful shutdowns did damage. The data has survived each kill, so the design means to keep it.
-        )
+        # Only graceful shutdowns did damage. The data has survived each kill, so the design means to keep it.
+        return ""
     return _strictest_promise(recording, crashes)
 
 

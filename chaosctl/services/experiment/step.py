@@ -1,4 +1,4 @@
-"""Divides the faults of a experiment with `wait_for_recovery` into its steps.
+"""Divides the faults of an experiment with `wait_for_recovery` into its steps.
 
 Most steps are one fault. But many bugs need a crash at a dangerous moment, which is too short to hit by chance. So a
 crash forms a *pair* with the fault before it, if both have the same `at` and that fault creates such a moment:

@@ -124,7 +124,7 @@ def test_crashed_node_hides_no_violation():
     g_unfinished = f"{BEGAN}; {PREPARED}; n2 committed gid=g; "
     h_violated = "n1 prepared gid=h effects={}; n2 prepared gid=h effects={}; n2 committed gid=h; n1 aborted gid=h"
     run = RecordingBuilder(f"{g_unfinished}; {h_violated}; @end-1000 !n3 killed incarnation=0")
-    assert run.check("atomic-commit").why == "n2 committed h, but n1 aborted it."
+    assert run.check("atomic-commit").why == "n2 committed transaction h, but n1 aborted it."
 
 
 def test_evidence_of_a_partial_commit():
@@ -132,7 +132,7 @@ def test_evidence_of_a_partial_commit():
         "@100 n2 prepared gid=g effects={}; n2 committed gid=g; @200 n3 prepared gid=g effects={}; n3/1 aborted gid=g"
     )
     result = run.check("atomic-commit")
-    assert result.why == "n2 committed g, but n3 aborted it."
+    assert result.why == "n2 committed transaction g, but n3 aborted it."
     assert [item.text for item in result.evidence] == [
         "n2 committed g at 0.101 s",
         "n3 (after restart 1) aborted g at 0.201 s",
@@ -156,7 +156,7 @@ def test_one_effect_per_participant(events, verdict):
 def test_a_lost_disk_does_not_excuse_the_double_commit_of_another_node():
     run = RecordingBuilder(f"{COMMITTED}; !n2 started lost_syncs=1; n3/1 committed gid=g")
     check = run.check("idempotency")
-    assert (check.result, check.why) == ("fail", "n3 committed g twice.")
+    assert (check.result, check.why) == ("fail", "n3 committed transaction g twice.")
 
 
 def test_two_transfers_with_one_id_are_not_called_one_that_was_applied_twice():
