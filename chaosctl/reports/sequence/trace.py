@@ -41,7 +41,7 @@ MAX_ROWS = 80
 
 CAPTION = (
     '"!" marks the evidence of a failed check. A message is drawn when it is sent, without fields that have their '
-    'default. A node reports a write at its next fsync ("at fsync"). Omitted: repeats of a step, and the work for '
+    "default. A write is drawn at the fsync that makes it durable. Omitted: repeats of a step, and the work for "
     "other requests, which `chaosctl report --transcript` has."
 )
 
