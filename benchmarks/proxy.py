@@ -32,7 +32,7 @@ from chaosctl.runner.runtimes.timers import Timers
 from chaosctl.services.experiment.application_model import require_application
 from chaosctl.services.network.addresses import Address
 from chaosctl.services.network.carrier import RunContext
-from chaosctl.services.network.tcp_pipe import Endpoint
+from chaosctl.services.network.tcp_faults import Endpoint
 from chaosctl.services.network.tcp_proxy import HOST, Forwarder
 from chaosctl.services.requests.traffic import Traffic
 from chaosctl.services.traffic.ids import MAX_FOLLOWED_IDS

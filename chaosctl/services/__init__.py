@@ -22,8 +22,8 @@ Workloads, the schedule of faults, checks and reports are those of the core. A r
     traffic/      parses the protocols that pass the proxy, so that a fault can target a `COMMIT`
     requests/     sends the user's own requests, and watches their effects
 
-`backends/` is separate: it puts a real database or broker below a built-in pattern. `series.py` makes the many runs of
-`chaosctl explore`, and `crash_points/` chooses the steps of a program's file I/O at which those runs crash it.
+`backends/` is separate: it puts a real database or broker below a built-in pattern. `explore_stages.py` makes the many
+runs of `chaosctl explore`, and `crash_points/` chooses the steps of a program's file I/O at which those runs crash it.
 
 Start reading at `deployment/subject.py`. The core finds that class and `ServicesScope` in `SUBJECTS`, and imports
 nothing from here. The keys of the TOML file are in `experiment/model.py` of this package.

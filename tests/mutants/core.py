@@ -1,7 +1,7 @@
 """Mutation testing of the code that injects faults, measures and decides: `make mutation-core`.
 
     python -m tests.mutants.core --count 50 --seed 1 -- tests
-    python -m tests.mutants.core --only verdict/margins --seconds 1 -- tests/analysis/verdict
+    python -m tests.mutants.core --only verdict/thresholds --seconds 1 -- tests/analysis/verdict
 
 The arguments after `--` choose tests, of which only those count that CI runs without real processes. They first run
 once with probes, which tell the statements that each test reaches. Each mutant then gets a fork of pytest, and the

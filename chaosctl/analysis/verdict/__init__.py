@@ -13,7 +13,7 @@ Start reading at `decide`, which uses the other modules:
 - `inconclusive_reason`: the type for each reason why the run may have tested nothing.
 - `losses`: when writes were lost and reads were stale, and which faults may have done that.
 - `busy_machine`: whether a busy machine disturbed the run.
-- `margins`: how far that can have moved a metric.
+- `idle_machine_bounds`: how far that can have moved a metric.
 - `gravity`: which of the violations is the gravest.
 - `explanation`: the sentence that explains the verdict.
 - `advice`: what the user can change to turn an unknown result into a verdict.

@@ -11,7 +11,8 @@ records up to three events, each of which sums up the whole run:
 - `RateNotKept`: chaosctl sent operations later than the workload's rate requires.
 
 A run with these events is *disturbed*, and reports mark its times and rates. A threshold on a time or a rate is unknown
-if the disturbance can explain the distance between the value and the threshold (`margins.py`). Violations still fail.
+if the disturbance can explain the distance between the value and the threshold (`idle_machine_bounds.py`).
+Violations still fail.
 
 `runner/slow_motion.py` may repeat a disturbed run with a *slowdown*, a factor that stretches all times of the
 experiment.

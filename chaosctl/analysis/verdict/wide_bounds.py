@@ -13,7 +13,7 @@ from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.streaks import pause_within
-from chaosctl.analysis.verdict.margins import slice_of
+from chaosctl.analysis.verdict.idle_machine_bounds import slice_of
 from chaosctl.experiment.model import Threshold
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics

@@ -1,7 +1,7 @@
 """Reduce a failing experiment to a small one that still fails in the same way, for `shrink` and `explore`.
 
 A simulation repeats exactly, so one run decides each candidate, and hundreds of candidates take seconds.
-`simulation.py` finds the smallest, and `regression.py` makes it a test that passes once the bug is fixed.
+`minimize_simulation.py` finds the smallest, and `regression.py` makes it a test that passes once the bug is fixed.
 A real system may fail only sometimes, and each of its runs is slow, so it has a simpler search (`real_system.py`).
 """
 
@@ -23,6 +23,7 @@ from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink.changes import changed_values, removed_entries
+from chaosctl.search.shrink.minimize_simulation import minimize
 from chaosctl.search.shrink.real_system import shrink_real_system
 from chaosctl.search.shrink.reduction import with_value
 from chaosctl.search.shrink.regression import make_regression_test
@@ -35,7 +36,6 @@ from chaosctl.search.shrink.result import (
     starting_point,
 )
 from chaosctl.search.shrink.shrinker import Shrinker, SimulatedRun
-from chaosctl.search.shrink.simulation import minimize
 from chaosctl.support.errors import BadInput
 from chaosctl.support.text import safe_name
 

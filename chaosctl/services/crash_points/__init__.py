@@ -12,5 +12,5 @@ about, and crashes it again at the point. Trials are watched too, so a call that
     search.py       chooses the next trials. Start here.
     coverage.py     tells the user what was tried, and what was not
 
-This package only plans, and reads recordings. `services/series.py` makes the runs.
+This package only plans, and reads recordings. `services/explore_stages.py` makes the runs.
 """

@@ -5,7 +5,7 @@ Each port of a node has two addresses. The program listens at the *inside* addre
 
     n1 --> outside address of n2 --> proxy --> inside address of n2
 
-For each connection, the proxy finds out which node opened it, and lets `tcp_pipe.py` forward both directions with the
+For each connection, the proxy finds out which node opened it, and lets `tcp_faults.py` forward both directions with the
 faults of that link. `bypasses.py` finds the connections that go past the proxy, and `udp.py` the datagrams.
 
 The proxy changes two things for the programs. First, `connect` always succeeds; if nothing listens, a reset follows.
@@ -28,7 +28,7 @@ from chaosctl.services.network.bypasses import poll_intervals_s, watch_for_direc
 from chaosctl.services.network.carrier import Carrier, PortMapping, RunContext
 from chaosctl.services.network.loopback import Loopback, private_loopback
 from chaosctl.services.network.socket_owners import SocketOwners
-from chaosctl.services.network.tcp_pipe import Endpoint, Pipe, ProxyContext
+from chaosctl.services.network.tcp_faults import Endpoint, Pipe, ProxyContext
 from chaosctl.services.network.tcp_table import parse_tcp_table
 from chaosctl.services.network.udp import watch_for_udp
 

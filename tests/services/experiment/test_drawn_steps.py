@@ -14,7 +14,7 @@ from chaosctl.faults.node_faults import Crash, Disk, Operator
 from chaosctl.faults.partition import Partition
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
-from chaosctl.services.series import drawn_plan
+from chaosctl.services.explore_stages import drawn_plan
 
 SEEDS = range(4)
 LIMIT_S = 120

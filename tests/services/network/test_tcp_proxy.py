@@ -24,7 +24,7 @@ from chaosctl.faults.network.network import Network
 from chaosctl.services.network.addresses import split_address
 from chaosctl.services.network.carrier import PortMapping, RunContext
 from chaosctl.services.network.namespaces import why_namespaces_are_forbidden
-from chaosctl.services.network.tcp_pipe import MAX_AMBIGUOUS_CONNECTIONS
+from chaosctl.services.network.tcp_faults import MAX_AMBIGUOUS_CONNECTIONS
 from chaosctl.services.network.tcp_proxy import HOST, TcpProxy
 from chaosctl.support.units import to_ns
 from tests.conftest import HANG_TIMEOUT_S
@@ -291,7 +291,7 @@ async def assert_silent(stream):
 @pytest.mark.parametrize("next_step", ["sends", "keeps-alive"])
 @pytest.mark.linux
 async def test_a_half_open_connection_is_reset_only_for_bytes_or_keep_alive(next_step, monkeypatch):
-    monkeypatch.setattr("chaosctl.services.network.tcp_pipe.KEEP_ALIVE_S", 0.01)
+    monkeypatch.setattr("chaosctl.services.network.tcp_faults.KEEP_ALIVE_S", 0.01)
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, next_step == "keeps-alive")
         await server.send_all(b"hello")

@@ -9,7 +9,7 @@ from math import inf
 import pytest
 
 from chaosctl.analysis.metrics import load
-from chaosctl.analysis.verdict.margins import idle_range
+from chaosctl.analysis.verdict.idle_machine_bounds import idle_range
 from chaosctl.recording.files.measurements import MeasuredValue
 from tests.analysis.checks.recording_builder import RecordingBuilder
 from tests.analysis.verdict.runner_events import NS, machine_busy, messages_late, rate_not_kept

@@ -22,10 +22,10 @@ from chaosctl.reports.details.limits import untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
-from chaosctl.services import series
+from chaosctl.services import explore_stages
 from chaosctl.services.crash_points.chain import CrashChain, PlannedCrash
 from chaosctl.services.experiment.timetable import PlannedStep, schedule
-from chaosctl.services.series import RUN_S, drawn_plan
+from chaosctl.services.explore_stages import RUN_S, drawn_plan
 from chaosctl.support.errors import BadInput
 from tests.cli.json_schema import schema_errors
 from tests.services.experiment.service_files import OPERATIONS, PROGRAM
@@ -77,10 +77,12 @@ def test_what_cannot_work_is_refused_before_any_run(command, advice):
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
-    monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
-    monkeypatch.setattr(series, "can_filter", lambda: False)  # No crash point may find the bug first.
-    whole_plan = series.default_plan
-    monkeypatch.setattr(series, "default_plan", lambda *a, **k: whole_plan(*a, **k)._replace(faults=steps(Pause)))
+    monkeypatch.setattr(explore_stages, "draw_steps", lambda *_, **__: steps(Pause, Crash, Pause, Pause))
+    monkeypatch.setattr(explore_stages, "can_filter", lambda: False)  # No crash point may find the bug first.
+    whole_plan = explore_stages.default_plan
+    monkeypatch.setattr(
+        explore_stages, "default_plan", lambda *a, **k: whole_plan(*a, **k)._replace(faults=steps(Pause))
+    )
     write_service("lock", "forgets-owner")
     result = chaosctl("explore --time 1h --first-seed 1 planted.toml")
     assert result.exit_code == 1, result.output
@@ -96,7 +98,7 @@ def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch, tmp_path):
-    monkeypatch.setattr(series, "draw_steps", lambda *_, **__: steps(Pause, Pause))
+    monkeypatch.setattr(explore_stages, "draw_steps", lambda *_, **__: steps(Pause, Pause))
     plan = drawn_plan(load_plan(write_service(), seed=1, overrides=[], simulate=False), seed=1, limit_s=0.01)
     recording = run_one(plan, tmp_path, simulate=False).recording
     assert [row.fault for row in step_rows(recording)] == ["step-1"]
@@ -145,11 +147,11 @@ class FakeRuns:
 @pytest.fixture
 def run_for(real_run, monkeypatch):
     def run(options, *verdicts, has_seccomp=False):
-        monkeypatch.setattr(series, "can_filter", lambda: has_seccomp)
+        monkeypatch.setattr(explore_stages, "can_filter", lambda: has_seccomp)
         write_service()
         runs = FakeRuns(real_run, verdicts)
         monkeypatch.setattr(explore_module, "run_one", runs)
-        monkeypatch.setattr(series, "monotonic", lambda: runs.now_s)
+        monkeypatch.setattr(explore_stages, "monotonic", lambda: runs.now_s)
         return chaosctl(f"explore planted.toml {options}"), runs
 
     return run
@@ -186,7 +188,9 @@ def test_a_cluster_that_promises_no_durability_gets_no_crash_points(run_for):
 @pytest.mark.processes
 def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for, monkeypatch):
     monkeypatch.setattr(
-        series.PointSearch, "next_run", lambda _: {None: CrashChain("n1", crashes=(PlannedCrash("unlink a:pre"),))}
+        explore_stages.PointSearch,
+        "next_run",
+        lambda _: {None: CrashChain("n1", crashes=(PlannedCrash("unlink a:pre"),))},
     )
     _, runs = run_for("--time 10m", has_seccomp=True)
     drawn = [plan.experiment for plan in runs.plans[1:] if not plan.experiment.has_file_point]
