@@ -43,7 +43,7 @@ PROTOCOLS = (
 def measure(size: Size) -> Iterator[Row]:
     experiment = find_experiment("transfers/contention").read_text("utf-8")
     duration = "100ms" if size is Size.TINY else "3s"
-    workload = (f"duration={duration}", "workload.clients=1", "workload.options.hot=1")
+    workload = (f"duration={duration}", "workload.clients=1", "workload.options.hotspot=1")
     near_count = partial(near, unit="", tolerance=0.03, source="counted by hand")
     for protocol in PROTOCOLS:
         run = simulate(experiment, f"system.pattern={protocol.pattern}", *workload, *protocol.overrides)

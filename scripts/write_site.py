@@ -28,7 +28,7 @@ MENU_ENTRY = re.compile(r"^[-|] \[([^]]+)\]\(([^):#]+)\)", re.MULTILINE)
 SOURCE_LANGUAGES = {".py": "python", ".toml": "toml", ".json": "json", ".yaml": "yaml", ".js": "js", ".sql": "sql"}
 
 GALLERY = {
-    "Leader and workers": "leader-workers/none",
+    "Leader and workers": "leader-workers/no-standby",
     "Hot standby": "leader-workers/hot-automatic",
     "Cold standby": "leader-workers/cold-automatic",
     "Election": "raft-election/leader-crash",
@@ -42,7 +42,7 @@ GALLERY = {
     "TCC": "tcc/lost-try",
     "Local message table (outbox)": "outbox/resend",
     "Paxos, a duel of proposers": "paxos/duel",
-    "Paxos, one role each": "paxos/roles-apart",
+    "Paxos, one role each": "paxos/separate-roles",
 }
 """A built-in experiment for each topic."""
 

@@ -263,7 +263,7 @@ def _explain_labels(columns: Sequence[Column], varied: Sequence[str]) -> dict[st
 
 
 def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str, str]:
-    """Return the docstring of each varied option of a built-in pattern or workload, because "hot=1" says little."""
+    """Return the docstring of each varied option of a built-in pattern or workload, because "hotspot=1" says little."""
     workload = subject_of(experiment).workload_kind
     meanings = {}
     for text in varied:

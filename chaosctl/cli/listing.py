@@ -62,11 +62,11 @@ class OverviewLine(NamedTuple):
 
 
 OVERVIEW = {
-    Kind.PATTERNS: OverviewLine(PATTERNS, "Built-in protocols: ", ("raft", "paxos", "two-phase-commit")),
+    Kind.PATTERNS: OverviewLine(PATTERNS, "Built in: ", ("raft", "paxos", "two-phase-commit")),
     Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real servers: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: OverviewLine(FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
     Kind.WORKLOADS: OverviewLine(WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
-    Kind.CHECKS: OverviewLine(CHECKS, "Invariants: ", ("linearizable", "serializable")),
+    Kind.CHECKS: OverviewLine(CHECKS, "What must hold: ", ("linearizable", "serializable")),
     Kind.METRICS: OverviewLine(METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
 

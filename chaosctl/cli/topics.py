@@ -26,7 +26,7 @@ class Topic(NamedTuple):
 
 TOPICS = (
     Topic("elections", "run raft-election/leader-crash"),
-    Topic("leader and workers", "run leader-workers/none"),
+    Topic("leader and workers", "run leader-workers/no-standby"),
     Topic("hot, cold standby", "compare leader-workers/{hot,cold}-automatic \\\n    --seeds 9 --metric failover-time"),
     Topic("split brain", "run split-brain/no-quorum"),
     Topic("no split brain", "run split-brain/majority-quorum"),
@@ -38,11 +38,11 @@ TOPICS = (
     Topic("transactional outbox", "run outbox/resend", ("outbox/",), synonym="local message table"),
     # The duel is simulated, because it is a race of milliseconds that real processes do not repeat.
     Topic("Paxos", "run --simulate paxos/duel"),
-    Topic("Paxos, one role each", "run paxos/roles-apart"),
+    Topic("Paxos, one role each", "run paxos/separate-roles"),
     Topic(
         "contention",
         "compare transfers/contention --seeds 9 \\\n"
-        "    --vary system.pattern=two-phase-commit,tcc --vary workload.options.hot=0,1",
+        "    --vary system.pattern=two-phase-commit,tcc --vary workload.options.hotspot=0,1",
         ("transfers/contention",),
     ),
 )
@@ -74,7 +74,7 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     "自动切换": ("leader-workers/hot-automatic", "leader-workers/cold-automatic", "primary-backup/automatic-"),
     "手动切换": ("leader-workers/hot-manual", "leader-workers/cold-manual"),
     # Crash, outage, node failure.
-    "崩溃 宕机 节点故障": ("leader-workers/none", "leader-workers/leader-crash", "failover/", "transactions/"),
+    "崩溃 宕机 节点故障": ("leader-workers/no-standby", "leader-workers/leader-crash", "failover/", "transactions/"),
     # Decentralized, leader election.
     "去中心化 选举 选举机制 选主 election elections leader-election": _ELECTIONS,
     # Split brain, conflicting data.
@@ -107,7 +107,12 @@ SEARCH_TERMS: dict[str, tuple[str, ...]] = {
     # Local transaction, local message table, producer, consumer, periodic scan.
     "本地事务 本地消息表 消息生产方 消息消费方 定时扫描 local-message-table": ("outbox/",),
     # Retry, sending again, idempotence.
-    "重试 重试发送 幂等": ("outbox/lossy", "outbox/not-idempotent", "saga/not-idempotent", "two-phase-commit/no-retry"),
+    "重试 重试发送 幂等": (
+        "outbox/lossy",
+        "outbox/not-idempotent",
+        "saga/not-idempotent",
+        "two-phase-commit/no-termination-protocol",
+    ),
     # Compensation, compensating message, rollback.
     "补偿 业务补偿消息 回滚 compensation": ("outbox/compensation", "saga/"),
     # Reconciling and correcting accounts.

@@ -96,6 +96,7 @@ RENAMES = {
         "phase_2": ["accept_quorum"],
         "half_timeout": ["send_timeout"],
         "check_after": ["check_back_after"],
+        "hot": ["hotspot"],
     },
     "key": {
         "answer": ["extract"],
@@ -143,6 +144,7 @@ RENAMES = {
         "manual-auto": ["ignores-manual-mode"],
         "forgets-reads": ["read-before-fsync"],
         "one-accepts": ["no-accept-quorum"],
+        "no-retry": ["no-termination-protocol"],
     },
     "experiment": {
         "base/split": ["base/microservices"],
@@ -155,7 +157,9 @@ RENAMES = {
         "takeover/lease": ["failover/lease"],
         "takeover/raft": ["failover/raft"],
         "takeover/ring": ["failover/ring"],
+        "leader-workers/none": ["leader-workers/no-standby"],
         "outbox/refusals": ["outbox/compensation"],
+        "paxos/roles-apart": ["paxos/separate-roles"],
         "raft-election/rejoin-plain": ["raft-election/rejoin-no-pre-vote"],
         "raft/emptied-voter": ["raft/disk-loss"],
         "raft/handover": ["raft/leadership-transfer"],
@@ -170,6 +174,7 @@ RENAMES = {
         "tcc/manager-crash": ["tcc/coordinator-crash"],
         "transfers/claim": ["transfers/contention"],
         "two-phase-commit/manager-crash": ["two-phase-commit/coordinator-crash"],
+        "two-phase-commit/no-retry": ["two-phase-commit/no-termination-protocol"],
         "zookeeper/old-leader": ["zookeeper/stale-leader"],
     },
     "command": {

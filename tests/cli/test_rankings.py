@@ -106,7 +106,7 @@ def test_two_phases_show_fewer_half_transfers_while_a_participant_is_down(run):
 def test_a_hot_row_serves_one_transfer_for_each_time_that_it_is_locked(run, hardware):
     def throughput(pattern, hot, *overrides):
         load = ["workload.clients=4", f"duration={120 * (hardware.link_ms + hardware.sync_ms)}ms"]
-        contention = [f"workload.options.hot={hot}", "system.options.lock_timeout=1s"]
+        contention = [f"workload.options.hotspot={hot}", "system.options.lock_timeout=1s"]
         return run("transfers/contention", f"system.pattern={pattern}", *load, *contention, *overrides).metric(
             "throughput"
         )

@@ -16,7 +16,7 @@ EVERY_NODE = {"n1", "n2", "n3", "n4", "n5"}
 
 CLAIMS = [
     ("leader-workers/hot-automatic", [("crash", ["n1"])], "pass", {"n2", "n3", "n4", "n5"}),
-    ("leader-workers/none", [("crash", ["n1"])], "pass", set()),
+    ("leader-workers/no-standby", [("crash", ["n1"])], "pass", set()),
     ("split-brain/majority-quorum", [("split", ["n1", "n5"])], "pass", {"n2", "n3", "n4"}),
     ("cap/multi-paxos", SPLIT, "pass", {"n3", "n4", "n5"}),
     ("cap/eventual", SPLIT, "fail", EVERY_NODE),

@@ -28,7 +28,7 @@ def assert_suggestion_keeps_the_folder(command):
 @pytest.mark.parametrize(
     "command",
     [
-        "explore two-phase-commit/explore --set system.broken=no-retry --workers 1",
+        "explore two-phase-commit/explore --set system.broken=no-termination-protocol --workers 1",
         "shrink paxos/no-accept-quorum --limit 1",
     ],
 )

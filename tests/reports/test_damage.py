@@ -17,7 +17,7 @@ IN_CI = [
     "outbox/not-idempotent",
     "outbox/mark-before-send",
     "tcc/accepts-late-try",
-    "two-phase-commit/no-retry",
+    "two-phase-commit/no-termination-protocol",
     "paxos/learner-any",
 ]
 

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.usefixtures("without_workers")
 SLOW_GOSSIP = '{ pattern = "eventual", options = { handoff = false, read_repair = false, gossip_interval = "500ms" } }'
 """Its replicas need some rounds of gossip to agree after a fault."""
 
-NEVER_ENDS = '{ pattern = "two-phase-commit", broken = "no-retry" }'
+NEVER_ENDS = '{ pattern = "two-phase-commit", broken = "no-termination-protocol" }'
 """After a fault, a transaction may stay open for good. Only a long enough run can tell that from a slow one."""
 
 

@@ -86,7 +86,7 @@ def assert_survives_a_swarm(pattern, overrides, expected, size, tmp_path):
         ("raft-election", "vote-counter"),
         ("two-phase-commit", "presume-commit"),
         ("two-phase-commit", "heuristic-commit"),
-        ("two-phase-commit", "no-retry"),
+        ("two-phase-commit", "no-termination-protocol"),
     ],
 )
 def test_swarm_finds_a_broken_variant_within_a_few_seeds(pattern, broken):

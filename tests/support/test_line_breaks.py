@@ -5,7 +5,7 @@ import io
 from chaosctl.support.text import align_table, fit_to_terminal, truncate, wrap_words
 
 ROW = "  leader-completeness  The log of a new leader contains everything that was committed in earlier terms."
-COMMAND = "  Next: chaosctl run --simulate results/two-phase-commit-no-retry/shrink/seed-1.toml --seed 1"
+COMMAND = "  Next: chaosctl run --simulate results/two-phase-commit-postgres/shrink/seed-1.toml --seed 1"
 
 
 def test_only_a_terminal_gets_wrapped_lines_and_commands_stay_whole(monkeypatch):

@@ -58,5 +58,5 @@ BROKEN: dict[str, type[Role]] = {
     "log-after-send": LogsAfterSending,
     "presume-commit": PresumesCommit,
     "heuristic-commit": HeuristicCommit,
-    "no-retry": NeverAsks,
+    "no-termination-protocol": NeverAsks,
 }

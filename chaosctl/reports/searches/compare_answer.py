@@ -256,7 +256,7 @@ def _scope_text(row: ComparedMetric) -> str:
 
 
 def _label_text(label: Sequence[LabelPart]) -> str:
-    """Return "tcc and hot=1". The name of a pattern needs no key."""
+    """Return "tcc and hotspot=1". The name of a pattern needs no key."""
     texts = []
     for part in label:
         setting = part["value"] if part["key"] == "pattern" else label_text([part])

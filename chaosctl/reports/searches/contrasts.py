@@ -1,12 +1,12 @@
 """Chooses the differences of a comparison that are worth a sentence or a chart.
 
 `search/compare/differences.py` finds all differences that chance does not explain. Each is between two variants whose
-labels differ in one part. If "saga hot=1" aborts more than "tcc hot=1", their `Contrast` has:
+labels differ in one part. If "saga hotspot=1" aborts more than "tcc hotspot=1", their `Contrast` has:
 
     metric_name          abort-rate
     higher.label_part    saga
     lower.label_part     tcc
-    setting              hot=1
+    setting              hotspot=1
 """
 
 import math

@@ -43,7 +43,7 @@ MAX_AMOUNT = 20
 """The highest amount of a transfer, and the highest price of an order. The lowest is 1."""
 
 HOT_ACCOUNTS = (0, 1)
-"""The numbers of the accounts for which the transfers of the option `hot` compete."""
+"""The numbers of the accounts for which the transfers of the option `hotspot` compete."""
 
 USUAL_BALANCE = 100
 """The opening balance that `small_script` assumes if the options have none. It is the default of the patterns."""
@@ -98,7 +98,7 @@ class BankOptions(WorkloadOptions, frozen=True):
 
     accounts: Annotated[int, msgspec.Meta(ge=2, le=MAX_COUNT)] = 10
     """Number of accounts. Default: as many as the pattern has."""
-    hot: Share = 0.0
+    hotspot: Share = 0.0
     """Fraction of transfers that contend for the same two accounts, a0 and a1."""
     audits: Share = 0.1
     """Fraction of operations that read the balances (`audit`)."""
@@ -172,7 +172,7 @@ class Bank(AuditedWorkload):
         return outcome
 
     def _random_transfer(self, random: Random) -> Invocation:
-        is_hot = random.random() < self.options.hot
+        is_hot = random.random() < self.options.hotspot
         numbers = HOT_ACCOUNTS if is_hot else range(self.options.accounts)
         source, dest = random.sample(numbers, 2)
         value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, MAX_AMOUNT)}
@@ -193,7 +193,7 @@ class OrderOptions(WorkloadOptions, frozen=True):
     """Number of items. Default: as many as the pattern has."""
     customers: Count = 10
     """Number of customers. Default: as many as the pattern has."""
-    hot: Share = 0.0
+    hotspot: Share = 0.0
     """Fraction of orders for i0, which is soon sold out."""
     audits: Share = 0.1
     """Fraction of operations that read the balances (`audit`)."""
@@ -219,7 +219,7 @@ class OrderWorkload(AuditedWorkload):
         if random.random() < self.options.audits:
             return self.random_audit(random)
 
-        is_hot = random.random() < self.options.hot
+        is_hot = random.random() < self.options.hotspot
         item = 0 if is_hot else random.randrange(self.options.items)
         customer = random.randrange(self.options.customers)
         price = random.randint(1, MAX_AMOUNT)

@@ -183,7 +183,7 @@ def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate)
 def test_a_participant_that_waits_for_ever_is_not_offered_more_time(simulate):
     faults = with_faults(CRASH | {"when": {"failpoint": "transaction-manager.decision:pre#9"}, "restart_after": "50ms"})
     checks = simulate(
-        BANK, seed=1, overrides=["system.broken=no-retry", "system.options.accounts=2", faults]
+        BANK, seed=1, overrides=["system.broken=no-termination-protocol", "system.options.accounts=2", faults]
     ).finished.verdict.checks
     assert checks["progress"].result != "pass"
     assert "recovery_timeout =" not in checks["progress"].why

@@ -191,7 +191,7 @@ async def test_learner_does_not_add_up_acceptances_of_different_ballots():
 # Whole runs.
 
 
-def test_one_decision_with_roles_apart_takes_the_papers_messages(simulate):
+def test_one_decision_with_separate_roles_takes_the_papers_messages(simulate):
     run = simulate(ROLES_APART, seed=1)
     rows = run.finished.recording.messages()
     types = [row.type for row in rows if row.status == "sent" and row.time < DECIDED_NS]
@@ -227,7 +227,7 @@ def test_uncontended_decree_message_count(simulate):
     acceptors = 3
     learners = 2
     one_proposal = 'workload.script=[{at="10ms",node="proposer-1",f="propose",value=1}]'
-    run = simulate("paxos/roles-apart", overrides=["workload.clients=1", "faults=[]", one_proposal])
+    run = simulate("paxos/separate-roles", overrides=["workload.clients=1", "faults=[]", one_proposal])
     assert run.metric("messages-per-operation") == 4 * acceptors + acceptors * learners
 
 

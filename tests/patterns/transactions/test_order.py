@@ -62,7 +62,7 @@ def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
         [
             ("two-phase-commit", "heuristic-commit", "atomic-commit"),
             ("two-phase-commit", "presume-commit", "conservation"),
-            ("two-phase-commit", "no-retry", "no-in-doubt-transactions"),
+            ("two-phase-commit", "no-termination-protocol", "no-in-doubt-transactions"),
             ("tcc", "not-idempotent", "idempotency"),
             ("tcc", "unlogged-decision", "response-matches-outcome"),
             ("saga", "not-idempotent", "idempotency"),

@@ -83,7 +83,7 @@ FIGURES = {
         "n. confirms",
     ],
     "transactions/tcc": ["n1>n. try", "n1 decides to commit", "n1 crash", "n1 restart", "n1>n. confirm"],
-    "paxos/roles-apart": [
+    "paxos/separate-roles": [
         "proposer-1>acceptor-1,acceptor-2,acceptor-3 prepare",
         "acceptor-1,acceptor-2,acceptor-3>proposer-1 promise",
         "acceptor-2 crash",
@@ -337,6 +337,6 @@ def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(
 
 @pytest.mark.parametrize("width", [60, 78, 98])
 def test_names_of_lifelines_stay_whole(simulated, width):
-    run = simulated("paxos/roles-apart")
+    run = simulated("paxos/separate-roles")
     headings = " ".join(diagram_lines(diagram_of(run), UNICODE, width)[:3]).split()
     assert set(run.recording.info.nodes) <= set(headings)

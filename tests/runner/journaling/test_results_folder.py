@@ -95,7 +95,7 @@ def test_a_full_stdout_is_a_run_error():
 
 @pytest.mark.linux
 def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
-    result = run_with_tmpfs("ro", f"{CHAOSCTL} shrink two-phase-commit/no-retry --results results")
+    result = run_with_tmpfs("ro", f"{CHAOSCTL} shrink two-phase-commit/no-termination-protocol --results results")
     assert "Read-only file system" in result.stderr
     assert "Traceback" not in result.stderr
     assert result.returncode == ExitCode.RUN_ERROR

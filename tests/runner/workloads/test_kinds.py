@@ -95,7 +95,7 @@ def test_clients_use_the_accounts_that_the_pattern_has():
 
 
 def test_a_hot_bank_uses_two_accounts_alone():
-    for transfer in generate(make_bank(accounts=50, audits=0.0, hot=1.0), 50):
+    for transfer in generate(make_bank(accounts=50, audits=0.0, hotspot=1.0), 50):
         assert {transfer.value["from"], transfer.value["to"]} == {"a0", "a1"}
 
 

@@ -12,7 +12,7 @@ from chaosctl.reports.wording.symbols import ASCII
 from chaosctl.search.compare.document import as_document
 from tests.search.compare.comparisons import comparison_of, label, make_result
 
-ANSWER = "With hot=1, tcc completed 487 operations per second, and xa only 125"
+ANSWER = "With hotspot=1, tcc completed 487 operations per second, and xa only 125"
 
 
 def column_of(seeds=10, **arguments):
@@ -27,7 +27,7 @@ def contention(seeds=10, named=()):
     ]
     comparison = comparison_of(*columns)
     for column, (name, hot) in zip(comparison.columns, rates, strict=True):
-        column.label = label(name) + label(hot, key="hot")
+        column.label = label(name) + label(hot, key="hotspot")
     return as_document(comparison, named)
 
 
@@ -39,13 +39,13 @@ def test_every_format_begins_with_the_largest_difference():
 
 
 def test_a_setting_with_another_winner_is_named():
-    assert sentences(contention())[1:] == ["With hot=8, tcc completed 450 operations per second, and xa 900."]
+    assert sentences(contention())[1:] == ["With hotspot=8, tcc completed 450 operations per second, and xa 900."]
 
 
 def test_named_metrics_come_first_whatever_they_show():
     document = contention(named=["leader-changes", "availability", "lost-writes"])
     assert sentences(document) == [
-        "With hot=1, tcc had 11 successful elections, and xa 10 (medians of 10 seeds).",
+        "With hotspot=1, tcc had 11 successful elections, and xa 10 (medians of 10 seeds).",
         "The medians of availability do not clearly differ. Any difference is negligible, or may be noise.",
         "lost-writes was not compared: fewer than two variants measured it.",
     ]

@@ -375,8 +375,8 @@ def test_availability_curve_shows_a_rare_outage():
 
 
 def test_a_varied_option_is_explained():
-    options = ["--set", "workload.clients=1", "--vary", "workload.options.hot=1", "--seeds", 1]
-    assert "hot: Fraction of transfers that contend" in run_compare("transfers/contention", *options).stdout
+    options = ["--set", "workload.clients=1", "--vary", "workload.options.hotspot=1", "--seeds", 1]
+    assert "hotspot: Fraction of transfers that contend" in run_compare("transfers/contention", *options).stdout
 
 
 @pytest.mark.thorough

@@ -44,7 +44,7 @@ SAMPLE = [
     "saga/unlogged-begin",
     "split-brain/ack-before-replication",
     "tcc/accepts-late-try",
-    "two-phase-commit/no-retry",
+    "two-phase-commit/no-termination-protocol",
     "two-phase-commit/presume-commit",
     "txn-store/lost-update",
 ]
