@@ -175,7 +175,7 @@ def test_saving_at_a_stop_is_advised_only_if_a_graceful_shutdown_has_kept_the_da
 def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, promise, crash_keys, is_allowed):
     builder = with_faults(history(service(promises=(promise,)), operations), **crash_keys)
     result = judged(builder, is_default_plan=False).verdict
-    assert (list(result.not_applicable) if is_allowed else result.violated) == ["linearizable", "durability"]
+    assert (list(result.waived) if is_allowed else result.violated) == ["linearizable", "durability"]
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,11 @@
-"""Decides whether the experiment file accepts the lost writes of a run, and which checks then do not apply.
+"""Decides whether the experiment file accepts the lost writes of a run, and which checks that waives.
 
 A file accepts a loss by an upper limit on `lost-writes`, or by a promise for the kind of stop that lost the write.
 
 A lost write also violates other checks, such as `linearizable`, but only if a client happens to read its key in time.
 That luck must not decide the verdict. So a failed check runs again, on a history in which the keys with an accepted
-loss end at the moment of that loss. If it then passes, all its violations concerned those keys, and it is *not
-applicable* in this run. No loss explains an earlier violation, or a value that nobody wrote, so those still fail.
+loss end at the moment of that loss. If it then passes, all its violations concerned those keys, and it is
+*waived* in this run. No loss explains an earlier violation, or a value that nobody wrote, so those still fail.
 """
 
 from collections import defaultdict
@@ -35,10 +35,10 @@ from chaosctl.support.units import END_OF_TIME
 
 
 class Judged(NamedTuple):
-    """The results of the checks that apply to a run, and why each of the others does not."""
+    """The results of the checks that apply to a run, and why each of the others is waived."""
 
     checks: dict[str, CheckResult]
-    not_applicable: dict[str, str]
+    waived: dict[str, str]
 
 
 def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], must_fail: Collection[str]) -> Judged:
@@ -50,10 +50,10 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
         causes = list(_possible_causes(recording).values())
         allowed_stops = [[fault for fault in faults if _why_may_lose(fault, recording)] for faults in causes]
         if why := _why_accepted(recording, causes):
-            _excuse(recording, judged, f"violated only on keys with lost writes, and {why}")
+            _waive(recording, judged, f"violated only on keys with lost writes, and {why}")
         elif all(allowed_stops):  # But another fault may have lost one of the writes.
-            _excuse(recording, judged, "violated only on keys with lost writes")
-            del judged.not_applicable[DURABILITY]
+            _waive(recording, judged, "violated only on keys with lost writes")
+            del judged.waived[DURABILITY]
             judged.checks[DURABILITY] = _in_doubt(checks[DURABILITY], allowed_stops[0][0], recording)
 
     # Without keys, we cannot set the lost data apart, so any later violation may follow from it.
@@ -61,8 +61,8 @@ def apply_accepted_losses(recording: Recording, checks: dict[str, CheckResult], 
         for name, result in judged.checks.items():
             if name != DURABILITY and (earlier_stop := _allowed_stop_before(result, recording)):
                 judged.checks[name] = _in_doubt(result, earlier_stop, recording)
-    for name in judged.not_applicable.keys() & must_fail:
-        judged.checks[name] = untested(f"It does not apply: {judged.not_applicable.pop(name)}.")
+    for name in judged.waived.keys() & must_fail:
+        judged.checks[name] = untested(f"It is waived: {judged.waived.pop(name)}.")
     return judged
 
 
@@ -101,8 +101,8 @@ def _why_may_lose(fault: FaultPeriod, recording: Recording) -> str:
 # The checks that follow from it.
 
 
-def _excuse(recording: Recording, judged: Judged, why: str) -> None:
-    """Move each failed check that the lost writes explain to `not_applicable`."""
+def _waive(recording: Recording, judged: Judged, why: str) -> None:
+    """Move each failed check that the lost writes explain to `waived`."""
     for name, result in list(judged.checks.items()):
         if result.result is not Verdict.FAIL or result.rank is Rank.PROGRESS:
             continue
@@ -110,7 +110,7 @@ def _excuse(recording: Recording, judged: Judged, why: str) -> None:
             judged.checks[name] = remainder
         else:
             del judged.checks[name]
-            judged.not_applicable[name] = why
+            judged.waived[name] = why
 
 
 def _other_violation(name: str, result: CheckResult, recording: Recording) -> CheckResult | None:

@@ -19,7 +19,7 @@ class VerdictGrounds(NamedTuple):
     checks: dict[str, CheckResult]
     thresholds: list[ThresholdResult]
     gaps: list[CoverageGap]
-    not_applicable: Mapping[str, str] = {}
+    waived: Mapping[str, str] = {}
     """The checks that only an accepted loss has violated."""
 
 
@@ -50,7 +50,7 @@ def explain(
     verdict: Verdict, grounds: VerdictGrounds, remark: VerdictReason | None, expect: ExpectTable, recording: Recording
 ) -> VerdictTexts:
     """Return the main reason for a verdict followed by the `remark`, and how a busy machine disturbed the run."""
-    checks, thresholds, gaps, _not_applicable = grounds
+    checks, thresholds, gaps, _waived = grounds
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     reasons = [VerdictReason(gap.text, gap.disturbance, gap.cause, text_without_advice=gap.reason) for gap in gaps]
     if verdict is Verdict.UNKNOWN:

@@ -374,7 +374,7 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     reasons: list[str] = []
     """What else keeps the run from passing, such as a fault that had no effect."""
     checks: dict[str, CheckResult] = {}
-    not_applicable: dict[str, str] = {}
+    waived: dict[str, str] = {}
     """The checks that only an accepted loss has violated, each with the reason. They are not in `checks`."""
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""

@@ -90,12 +90,12 @@ def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
     return {"Not checked": without_terms, "Not applicable": skipped}
 
 
-def excused_notes(verdict: VerdictDocument | None) -> list[str]:
+def waiver_notes(verdict: VerdictDocument | None) -> list[str]:
     """Return a sentence about the checks that only an accepted loss has violated, if there are any."""
-    if verdict is None or not verdict.not_applicable:
+    if verdict is None or not verdict.waived:
         return []
-    why = next(iter(verdict.not_applicable.values()))
-    return [printable(f"Not applicable: {', '.join(verdict.not_applicable)} ({why}).")]
+    why = next(iter(verdict.waived.values()))
+    return [printable(f"Waived: {', '.join(verdict.waived)} ({why}).")]
 
 
 def not_tried(recording: Recording) -> dict[str, str]:

@@ -134,7 +134,7 @@ def _why_tolerated(run: StoredRun, anomaly: FoundAnomaly) -> str:
     if any(each.metric == anomaly.counted_as and each.result != Verdict.PASS for each in thresholds_of(run)):
         return ""
     durability = run.verdict.checks.get(DURABILITY) if run.verdict else None
-    if anomaly.counted_as == "lost-writes" and run.verdict and DURABILITY in run.verdict.not_applicable:
+    if anomaly.counted_as == "lost-writes" and run.verdict and DURABILITY in run.verdict.waived:
         return "allowed by the experiment"
     if anomaly.counted_as == "lost-writes" and durability and durability.result is Verdict.PASS:
         return "in conflicts, which the promise allows"
