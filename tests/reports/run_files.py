@@ -68,16 +68,23 @@ class Files:
                 dead.add((node, fields.get("incarnation", row.get("incarnation", 0))))
             elif row["event"] == self.info["leader_event"] and (node, row.get("incarnation", 0)) not in dead:
                 leaders.add(node)
-                term = fields.get("term", fields.get("epoch"))
+                number = self._number_of_claim(fields)
                 regions = [region for region, nodes in self.info["regions"].items() if node in nodes]
                 name = f"{node} ({regions[0]})" if regions else node
-                lines.append(
-                    (row["time"], f"{name} becomes leader (term {term})" if term else f"{name} becomes leader")
-                )
+                lines.append((row["time"], f"{name} becomes leader{number}"))
             elif row["event"] == self.info["stepped_down_event"] and node in leaders:
                 leaders.remove(node)
                 lines.append((row["time"], f"{node} steps down"))
         return lines
+
+    def _number_of_claim(self, fields):
+        """Return " (term 2)", with the word that the pattern's messages use for that number."""
+        if "ballot" in fields:
+            return " (ballot {}.{})".format(*fields["ballot"])
+        if "epoch" in fields:
+            return f" (epoch {fields['epoch']})"
+        word = "token" if "at_most" in fields else "term"
+        return f" ({word} {fields['term']})" if fields.get("term") else ""
 
     def loss_lines(self):
         """Return the exact line about messages that no fault lost."""

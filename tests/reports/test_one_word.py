@@ -20,6 +20,7 @@ SYNONYMS = [
     ("coordinators?", "(transaction-)?managers?"),
     ("coordinators?", "orchestrators?"),
     ("participants?", r"resource[-\s]+managers?"),
+    (r"leader \(term \d+\)", r"(epoch|token|ballot) [\d.n]+"),
 ]
 
 IN_CI = ("primary-backup/automatic-crash", "two-phase-commit/log-after-send")
