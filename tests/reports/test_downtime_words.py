@@ -44,6 +44,18 @@ def test_a_range_that_names_a_fault_has_the_bounds_of_that_outage():
     assert re.search(r'at most 2\.\d\d s for "write"', text)
 
 
+@pytest.mark.parametrize("order", [1, -1])
+def test_an_outage_names_all_faults_that_began_together_and_no_earlier_one(order):
+    early = '{ name = "early", kind = "delay", to = "clients", amount = "1ms", at = "500ms", duration = "2s" }'
+    together = [
+        '{ kind = "crash", target = "n1", at = "1s", duration = "500ms" }',
+        '{ kind = "disk", target = "n1", mode = "slow", sync = "2ms", at = "1s", duration = "1s" }',
+    ]
+    text = screen(f"{SINGLE}faults = [{early}, {', '.join(together[::order])}]")
+    named = re.search(r"downtime [\d.]+ s after (.*?) availability", text)[1]
+    assert sorted(named.split(", ")) == ["crash on n1", "disk on n1"]
+
+
 def test_a_rare_kind_that_widens_the_bound_is_named_and_the_advised_threshold_passes():
     text = screen(RARE_AUDITS, "downtime < 1s", seed=3)
     assert 'Too few "audit" requests' in text

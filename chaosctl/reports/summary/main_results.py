@@ -50,7 +50,7 @@ from chaosctl.reports.timeline.outage_words import (
     wider_gap,
     with_bounds_of_longest,
 )
-from chaosctl.reports.timeline.shown_outages import fault_behind_downtime
+from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
 from chaosctl.reports.wording.fault_text import fault_clause, time_phrase
 from chaosctl.reports.wording.formatting import format_measured, join_nonempty
 from chaosctl.support.text import abbreviate, as_clause, printable
@@ -307,8 +307,7 @@ def _behind_threshold(run: StoredRun) -> Sequence[FaultPeriod]:
     if missed.fault:
         return [each for each in faults if each.row.name == missed.fault]
     if missed is threshold_on(run, DOWNTIME):
-        fault = fault_behind_downtime(run.recording)
-        return [fault] if fault else []
+        return faults_behind_downtime(run.recording)
     if causes := causes_of_metric(run.recording, missed.metric):
         return [fault for cause in causes for fault in cause.faults]
 

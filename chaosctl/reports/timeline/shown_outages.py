@@ -17,6 +17,7 @@ from chaosctl.analysis.metrics.demand import Slice, demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate, notable_outages
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.analysis.verdict.losses import faults_between
 from chaosctl.recording.recording import Recording, cached_per_recording
 
 MIN_UNTOLD_SHARE = 1 / 3
@@ -87,12 +88,15 @@ def longest_outage(recording: Recording) -> OutageEstimate | None:
     return max(counted_outages(recording), key=attrgetter("seconds"), default=None)
 
 
-def fault_behind_downtime(recording: Recording) -> FaultPeriod | None:
-    """Return the last fault before the longest outage began.
+def faults_behind_downtime(recording: Recording) -> list[FaultPeriod]:
+    """Return the last fault before the longest outage began, and those that no successful request separates from it.
 
-    A fault that starts during the outage is not blamed. It may even be the cure, as when an operator promotes a node.
+    The run cannot tell such faults apart, so their order in the file must not choose one of them. A fault that starts
+    during the outage is not blamed. It may even be the cure, as when an operator promotes a node.
     """
     outage = longest_outage(recording)
-    if outage is None:
-        return None
-    return last_fault_before(outage.cause_ns, recording)
+    last = last_fault_before(outage.cause_ns, recording) if outage else None
+    if outage is None or last is None:
+        return []
+    since_ns = min(last.start_ns, outage.earliest_start_ns)
+    return [fault for fault in faults_between(recording, 0, last.start_ns) if fault.start_ns >= since_ns]

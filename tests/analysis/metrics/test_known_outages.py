@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.reports.timeline.shown_outages import fault_behind_downtime
+from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
 from tests.analysis.metrics.known_outages import (
     END_MS,
     KINDS,
@@ -197,7 +197,7 @@ def test_a_command_that_ends_an_outage_neither_shortens_it_nor_is_blamed(outage,
     assert downtime.find().value == downtime.find(fault="crash").value == Measured("downtime", alone).find().value
     assert Measured("recovery-after-fault", helped).find().value == Measured("recovery-after-fault", alone).find().value
     assert downtime.find(fault="operator").value == 0
-    assert fault_behind_downtime(helped.recording).row.name == "crash"
+    assert [fault.row.name for fault in faults_behind_downtime(helped.recording)] == ["crash"]
 
 
 @examples
@@ -206,7 +206,7 @@ def test_a_command_that_causes_an_outage_is_blamed(outage, load, crash_end_ms):
     run = record(outage.hit(load.requests()), [Fault(200, crash_end_ms), command(outage.start_ms)])
     assert Measured("downtime", run).find(fault="operator").value == pytest.approx(outage.seconds, rel=0.2)
     assert_not_exaggerated(Measured("recovery-after-fault", run), outage.seconds + precision_s(load))
-    assert fault_behind_downtime(run.recording).row.name == "operator"
+    assert [fault.row.name for fault in faults_behind_downtime(run.recording)] == ["operator"]
 
 
 @examples
