@@ -134,8 +134,8 @@ def test_evidence_of_a_partial_commit():
     result = run.check("atomic-commit")
     assert result.why == "n2 committed transaction g, but n3 aborted it."
     assert [item.text for item in result.evidence] == [
-        "n2 committed g at 0.101 s",
-        "n3 (after restart 1) aborted g at 0.201 s",
+        "n2 committed transaction g at 0.101 s",
+        "n3 (after restart 1) aborted transaction g at 0.201 s",
     ]
 
 
