@@ -56,6 +56,15 @@ def test_an_outage_names_all_faults_that_began_together_and_no_earlier_one(order
     assert sorted(named.split(", ")) == ["crash on n1", "disk on n1"]
 
 
+@pytest.mark.rows(ci=1)
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_an_isolated_minority_is_not_said_to_lose_only_one_kind_of_operation(seed):
+    """Raft's minority serves neither reads nor writes, although some writes hang on for longer after the heal."""
+    partition = '{ kind = "partition", groups = [["minority"], ["rest"]], at = "2s", duration = "5s" }'
+    text = screen(f'duration = "8s"\nsystem = {{ pattern = "raft", nodes = 5 }}\nfaults = [{partition}]', seed=seed)
+    assert re.search(r"[45]\.\d\d s for the clients of n\d and n\d", text), text
+
+
 def test_a_rare_kind_that_widens_the_bound_is_named_and_the_advised_threshold_passes():
     text = screen(RARE_AUDITS, "downtime < 1s", seed=3)
     assert 'Too few "audit" requests' in text
