@@ -286,7 +286,7 @@ def test_the_default_plan_finds_a_graceful_shutdown_that_forgets_data():
     handler = "import signal; signal.signal(signal.SIGTERM, lambda *_: (values.clear(), take_snapshot(), os._exit(0)))"
     exit_code, screen = chaosctl("run", store_with("host, port =", f"{handler}\nhost, port ="))
     assert exit_code == 1
-    assert "Reads missed one of them after stop-all" in screen
+    assert "Reads missed at least one of them after stop-all" in screen
 
 
 @needs_filter

@@ -2,7 +2,7 @@
 
 A check stops at the first wrong answer, which is often a stale read. A reader must first learn of the worst anomaly:
 
-    At least 19 acknowledged writes are lost. n1 acknowledged one of them during isolate-n1.
+    At least 19 acknowledged writes are lost. n1 acknowledged at least one of them during isolate-n1.
 """
 
 from chaosctl.analysis.facts.phases import Phases
@@ -53,7 +53,7 @@ def _when_lost(run: StoredRun) -> str:
     if not losses or not Phases.of(recording).faults:
         return ""
     write, read, faults = losses[0]
-    which_write = "it" if len(visibility_of(recording).lost) == 1 else "one of them"
+    which_write = "it" if len(visibility_of(recording).lost) == 1 else "at least one of them"
     if not faults:
         return f"Reads missed {which_write} before any fault."
     if not are_one_cause(recording, faults):
