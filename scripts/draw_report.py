@@ -58,7 +58,7 @@ SPLIT_BRAIN = "split-brain/no-quorum"
 PICTURES = {
     "report": ([SPLIT_BRAIN], FIRST_SCREEN),
     "split-brain": ([SPLIT_BRAIN], DIAGRAM),
-    "standby": ([f"leader-workers/{name}" for name in ("none", "cold-automatic", "hot-automatic")], OVER_TIME),
+    "standby": ([f"leader-workers/{name}" for name in ("no-standby", "cold-automatic", "hot-automatic")], OVER_TIME),
     "cap": (["cap/multi-paxos", "cap/eventual"], OVER_TIME),
     "xa": (["two-phase-commit/coordinator-crash"], DIAGRAM),
     "tcc": (["tcc/coordinator-crash"], DIAGRAM),

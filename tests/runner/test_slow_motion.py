@@ -243,7 +243,7 @@ def test_only_true_timeouts_limit_a_stall(pattern, options, seconds, option):
     assert plan.tolerance.max_harmless_stall == (pytest.approx(seconds), f"system.options.{option}")
 
 
-@pytest.mark.parametrize("name", ["none", "hot-manual", "hot-automatic", "cold-manual", "cold-automatic"])
+@pytest.mark.parametrize("name", ["no-standby", "hot-manual", "hot-automatic", "cold-manual", "cold-automatic"])
 def test_the_standby_experiments_need_no_finer_timing_than_an_election(name):
     """Five nodes on an idle machine wait for each other for a few milliseconds all the time."""
     (plan,) = load_plans([f"leader-workers/{name}"], seed=1, overrides=[], simulate=False)
