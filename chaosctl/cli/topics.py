@@ -42,7 +42,7 @@ TOPICS = (
     Topic(
         "contention",
         "compare transfers/contention --seeds 9 \\\n"
-        "    --vary system.pattern=two-phase-commit,tcc --vary workload.options.hotspot=0,1",
+        "    --vary system.pattern=two-phase-commit,tcc --set workload.options.hotspot=1",
         ("transfers/contention",),
     ),
 )
