@@ -20,7 +20,8 @@ SYNONYMS = [
     ("coordinators?", "(transaction-)?managers?"),
     ("coordinators?", "orchestrators?"),
     ("participants?", r"resource[-\s]+managers?"),
-    (r"leader \(term \d+\)", r"(epoch|token|ballot) [\d.n]+"),
+    # An elected leader may use its term as a fencing token, but the token of a lease is the only number that it has.
+    (r"leader \(term \d+\)", r"(epoch|ballot|lease, token) [\d.n]+"),
 ]
 
 IN_CI = ("primary-backup/automatic-crash", "two-phase-commit/log-after-send")
