@@ -19,16 +19,16 @@ BUGS = {
     "raft-election/no-fencing": LATE_WRITE,
     "eventual/ties-by-arrival": [r"n.>n. hand off.*\[1\S* n1", r"n.>n. hand off.*\[1\S* n3"],
     "ring/no-fencing": LATE_WRITE,
-    "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 gossip", "n1>n2 gossip"],
+    "eventual/fixed-peer": ["client>n3 write", "The partition heals", "n4>n3 anti-entropy", "n1>n2 anti-entropy"],
     "failure-detector/suspects-forever": [r"\S+ suspects n2", "n2 resumes", r"\S*n2\S*>n1\S* heartbeat"],
     "leader-workers/no-fencing": ["n3 follows n2, epoch 2", r"n1>n3 assign, epoch 1 \(arrives late", "n3 runs"],
-    "transactional-message/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 end, commit", "n3 commits"],
+    "transactional-message/default-commit": ["n2 crash before", "n1>n2 check", "n2>n1 outcome: commit", "n3 commits"],
     "multi-paxos/first-slot-only": ["n2 learned, slot 2", "n3>n1 promise, ballot.*slots: 3", r"n1>\S+ accept slot 2"],
     "outbox/mark-before-send": ["n1 message done", "n1 crash"],
     "paxos/accept-any": ["n2>n3 promise 1.n3", r"n1>n2 accept 1.n1.*\(arrives late", "n2 accepts 1.n1"],
     "quorum-register/local-timestamp": ["n1,n3>n2 query ok, value 2", r"n2>\S+ update, value 3, timestamp \[1 "],
     "split-brain/no-fencing": [r"n4>\S+ fetch entries, term 13", r"n5>\S+ append, term 9 \(arrives", "n5>client ok"],
-    "two-phase-commit/presume-commit": ["n2>n1 inquire", "n1 has no record, presumes commit", "n2 commits"],
+    "two-phase-commit/presume-commit": ["n2>n1 query the decision", "n1 has no record, presumes commit", "n2 commits"],
 }
 """The rows that follow from the source of each broken variant, in this order."""
 
