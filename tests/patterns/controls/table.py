@@ -195,7 +195,7 @@ TWO_PHASE_COMMIT = (
     Mutant(  # A participant in doubt asks.
         "two-phase-commit",
         "sends-no-rollback",
-        (Edit("TransactionManager.abort", "await self.reply(worked, Rollback(gid=transaction.gid))", "pass"),),
+        (Edit("TransactionManager.abort", "await self.reply(response, Rollback(gid=transaction.gid))", "pass"),),
     ),
 )
 

@@ -5,7 +5,7 @@ import pytest
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.seed_job import SeedJob, run_seed
 from tests.mutants.hunt import aimed_schedules, soak_of
-from tests.mutants.mutant import failure_names, installed
+from tests.mutants.mutant import edited_sources, failure_names, installed
 from tests.patterns.controls.table import CONTROLS
 
 SEEDS = range(20)
@@ -35,3 +35,9 @@ def test_control_passes_a_soak(control):
 def test_controls_are_unique_and_name_no_check():
     assert len({str(control) for control in CONTROLS}) == len(CONTROLS)
     assert not any(control.check for control in CONTROLS)
+
+
+def test_every_edit_applies():
+    """So that a rename in a pattern fails at once, and not only at night."""
+    for control in CONTROLS:
+        assert edited_sources(control)
