@@ -96,7 +96,6 @@ RENAMES = {
         "phase_2": ["accept_quorum"],
         "half_timeout": ["send_timeout"],
         "check_after": ["check_back_after"],
-        "hot": ["hotspot"],
     },
     "key": {
         "answer": ["extract"],
@@ -105,6 +104,7 @@ RENAMES = {
         "pinned": ["sticky"],
         "point": ["failpoint"],
         "stepwise": ["wait_for_recovery"],
+        "hot": ["hotspot"],
     },
     "value": {
         "takeover": ["failover"],

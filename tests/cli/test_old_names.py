@@ -56,6 +56,7 @@ KEY_SETTINGS = {
     "pinned": (RAFT + "workload.sticky = false\n", "workload.pinned=true"),
     "point": (RAFT, 'faults=[{ kind = "crash", when.point = "voter.vote:pre" }]'),
     "stepwise": (SERVICE, "stepwise=true"),
+    "hot": (XA, "workload.options.hot=1"),
     "stand": (RAFT, 'faults=[{ kind = "operator", target = "n1", command = "stand" }]'),
     "statement": ('system.pattern = "split-brain"\n', 'workload.script=[{ at = "1s", f = "statement" }]'),
     "participant.local": (OUTBOX, 'faults=[{ kind = "crash", when.failpoint = "participant.local:pre" }]'),
