@@ -197,18 +197,24 @@ def repeat_all(
     row_of: Callable[[str, FindingT], list[str] | None],
     write_row: Callable[[list[str]], None],
 ) -> None:
-    """Repeat the findings whose names contain `word`. Exits with 1 if one ran and ended unexpectedly."""
-    missed = []
-    for name, finding in all_findings.items():
-        if word not in name:
-            continue
+    """Repeat the finding that is called `word`, or else those whose names contain it.
+
+    Exits with 1 if one ended unexpectedly, or if this machine can run none of them.
+    """
+    names = [word] if word in all_findings else [name for name in all_findings if word in name]
+    missed, skipped = [], []
+    for name in names:
+        finding = all_findings[name]
         if missing := missing_software(name, finding):
             print(f"{name} ... skipped: {missing}", file=sys.stderr)
+            skipped.append(name)
         elif row := row_of(name, finding):
             write_row(row)
             print(_line(row), flush=True)
         else:
             missed.append(name)
+    if skipped == names:
+        missed = skipped
     if missed:
         sys.exit(f"not repeated: {', '.join(missed)}")
 

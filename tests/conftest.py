@@ -31,7 +31,7 @@ from chaosctl.support import garbage_collector
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.user_code import UserCode
 
-pytest_plugins = ["pytester", "tests.budget", "tests.levels", "tests.shards"]
+pytest_plugins = ["pytester", "tests.budget", "tests.levels", "tests.resume"]
 
 # pytest explains a failed `assert` only in test modules, and in those that it is told about.
 pytest.register_assert_rewrite(

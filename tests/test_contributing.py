@@ -15,14 +15,6 @@ ROOT = Path(__file__).parent.parent
 pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 
 
-def test_make_help_lists_the_daily_targets_first_and_omits_none():
-    output = subprocess.check_output(["make", "help"], cwd=ROOT, text=True)
-    listed = re.findall(r"^  ([a-z-]+) ", output, re.MULTILINE)
-    targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text("utf-8"), re.MULTILINE)
-    assert listed[:3] == ["setup", "lint", "test"]
-    assert sorted(listed) == sorted(set(targets) - {"help"})
-
-
 def test_the_steps_for_a_check_work_in_a_copy_of_the_checkout(tmp_path, monkeypatch):
     for folder in ("chaosctl", "docs", "examples", "experiments", "schemas", "scripts", "tests"):
         shutil.copytree(ROOT / folder, folder)

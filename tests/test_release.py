@@ -1,6 +1,7 @@
-"""The lock file agrees with pyproject.toml, and the workflows call targets that exist."""
+"""The lock file agrees with pyproject.toml, and the workflows and CONTRIBUTING.md with the Makefile."""
 
 import re
+import subprocess
 import tomllib
 from itertools import chain
 from pathlib import Path
@@ -8,8 +9,12 @@ from pathlib import Path
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from tests.release_check import all_steps
+
 ROOT = Path(__file__).parents[1]
 LOCK = ROOT / "requirements-dev.txt"
+TARGETS = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+WORKFLOWS = "".join(path.read_text() for path in ROOT.glob(".github/workflows/*.yml"))
 
 
 def test_each_dependency_is_locked_to_a_version_that_it_allows():
@@ -27,9 +32,19 @@ def test_the_lock_names_no_registry_and_no_folder():
 
 
 def test_workflows_call_targets_of_the_makefile():
-    targets = re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    workflows = "".join(path.read_text() for path in ROOT.glob(".github/workflows/*.yml"))
-    called = " ".join(re.findall(r"run: make ([a-z ]+)", workflows)).split()
-    called += re.findall(r"^ +- ([a-z]+)(?: [A-Z]+=\S+)?$", workflows, re.MULTILINE)  # The matrix of long targets.
-    long = {"conformance", "soak", "violations", "counterexamples", "mutation", "databases", "findings", "versions"}
-    assert {"test", "environments", "site", "wheel", *long} <= set(called) <= set(targets)
+    called = " ".join(re.findall(r"run: make ([a-z -]+)", WORKFLOWS)).split()
+    assert {"test", "conformance", "release-check", "site"} <= set(called) <= TARGETS
+
+
+def test_the_workflow_of_a_release_runs_every_step_of_its_check():
+    assert set(re.findall(r"- ONLY=(\S+)", WORKFLOWS)) == {name.partition("/")[0] for name in all_steps()}
+
+
+def test_make_help_lists_every_target_and_contributing_names_each_once():
+    output = subprocess.check_output(["make", "help"], cwd=ROOT, text=True)
+    listed = re.findall(r"^  ([a-z-]+) ", output, re.MULTILINE)
+    assert sorted(listed) == sorted(TARGETS - {"help"})
+    assert len(listed) <= 15
+
+    named = re.findall(r"(?:`|^    )make ([a-z-]+)", (ROOT / "CONTRIBUTING.md").read_text("utf-8"), re.MULTILINE)
+    assert sorted(named) == sorted(TARGETS)

@@ -1,4 +1,4 @@
-# The tests that are too long for each commit: more seeds, experiments on processes, the docs' commands, users' machines.
+# The tests that are too long for each commit: every shipped experiment, runs on processes, and the docs' commands.
 name: nightly
 on:
   schedule:
@@ -7,24 +7,9 @@ on:
 permissions:
   contents: read
 jobs:
-  long:
+  conformance:
     runs-on: ubuntu-latest
-    timeout-minutes: 350
-    strategy:
-      fail-fast: false
-      matrix:
-        target:
-          - conformance SHARD=1/4
-          - conformance SHARD=2/4
-          - conformance SHARD=3/4
-          - conformance SHARD=4/4
-          - soak
-          - violations
-          - counterexamples
-          - mutation
-          # On one disk, the runs delay each other's syncs and end as unknown.
-          - databases TMPDIR=/dev/shm
-          - findings
+    timeout-minutes: 120
     container:
       image: debian:12
       options: --init --privileged --shm-size 4g  # Some faults need network namespaces and small disks.
@@ -40,43 +25,4 @@ jobs:
       - run: apt-get install --yes galera-4 rabbitmq-server rsync zookeeper
       - name: Take NATS from Debian 13, because `sync_interval` needs 2.10
         run: sed -i s/bookworm-updates/trixie/ /etc/apt/sources.list.d/debian.sources && apt-get update && apt-get install --yes nats-server/trixie
-      - uses: mamba-org/setup-micromamba@v2  # `findings` needs old versions of some programs.
-      - run: make ${{ matrix.target }}
-  environments:
-    runs-on: ubuntu-latest
-    timeout-minutes: 240
-    container:
-      image: debian:12
-      options: --init --privileged  # Each environment drops the privileges that its users lack.
-    steps:
-      - run: apt-get update && apt-get install --yes bzip2 curl git make nodejs procps python3-venv
-      - uses: actions/checkout@v4
-      - run: make servers
-      - uses: mamba-org/setup-micromamba@v2  # For the other versions of Python.
-      - run: make environments WITH_TESTS=1
-  versions:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
-        with:
-          python-version: |
-            3.15
-            3.14
-            3.13
-            3.12
-            3.11
-      - run: make versions
-  pythons:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
-        with: { python-version: "${{ matrix.python }}" }
-      - run: make test
+      - run: make conformance

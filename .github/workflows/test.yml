@@ -22,7 +22,6 @@ jobs:
       - uses: actions/checkout@v4
       - run: make browser servers engine
       - run: make lint test TESTS="not conformance"  # With the `thorough` tests.
-      - run: git config --global --add safe.directory "$PWD" && make slice
   newest-python:
     runs-on: ubuntu-latest
     timeout-minutes: 45

@@ -1,4 +1,4 @@
-"""`make mutation` can test the oracle."""
+"""tests/mutants/mutation.py can test the oracle."""
 
 import pytest
 

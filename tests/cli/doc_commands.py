@@ -30,7 +30,7 @@ NOT_RUN = {
     "chaosctl run --simulate split-brain-played.toml": "needs a player; tests/play/test_page.py is one",
     **dict.fromkeys(
         [f"make findings ONLY={name}" for name in ("etcd-defragment", "zodb", "celery", "better-auth")],
-        "installs from registries; the nightly workflow runs all findings",
+        "installs from registries; `make release-check` runs all findings",
     ),
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install '.[cluster]'": INSTALLS,

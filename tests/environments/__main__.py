@@ -1,7 +1,7 @@
-"""Follows the README in each place where users run chaosctl: `make environments`.
+"""Follows the README in each place where users run chaosctl. It needs root on Debian.
 
 Each place gets a copy of the checkout in a private folder, with a space and Chinese characters in its path, and a fresh
-install. `make test` runs only with --with-tests. Otherwise uv installs what it would have installed.
+install. Another version of Python must also simulate the same bytes as this one.
 A place that cannot be made here is no pass.
 """
 
@@ -63,7 +63,6 @@ PLACES = {
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", default=list(PLACES))
-    parser.add_argument("--with-tests", action="store_true")
     options = parser.parse_args()
     if not PLACES.keys() >= set(options.names):
         parser.error(f"the places are: {' '.join(PLACES)}")
@@ -72,7 +71,7 @@ def main() -> None:
     for name in options.names:
         print(name, flush=True)
         why_not = _why_impossible(PLACES[name])
-        problems[name] = f"not tested: {why_not}" if why_not else _try_place(PLACES[name], options.with_tests)
+        problems[name] = f"not tested: {why_not}" if why_not else _try_place(PLACES[name])
     for name, problem in problems.items():
         print(f"✗ {name}: {problem}" if problem else f"✓ {name}")
     sys.exit(any(problems.values()))
@@ -92,22 +91,22 @@ def _why_impossible(place: Place) -> str:
     return why_not_confinable() if place.confined_user else ""
 
 
-def _try_place(place: Place, with_tests: bool) -> str:
+def _try_place(place: Place) -> str:
     """Install the Python of a place if it needs one, and follow the README. Return the first problem, or ""."""
     if not place.conda_version:
-        return _follow_readme(place, with_tests)
+        return _follow_readme(place)
     with tempfile.TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)  # For the confined user.
         options = ["--quiet", "--yes", "--channel=conda-forge", f"--prefix={folder}/conda"]
         if subprocess.call(["micromamba", "create", *options, f"python={place.conda_version}"]) != 0:
             return "not tested: micromamba could not install its Python"
-        return _follow_readme(replace(place, python=f"{folder}/conda/bin/python3"), with_tests)
+        return _follow_readme(replace(place, python=f"{folder}/conda/bin/python3"))
 
 
-def _follow_readme(place: Place, with_tests: bool) -> str:
+def _follow_readme(place: Place) -> str:
     """Return the first problem, or "". The folder stays if there is one."""
     home = _create_home(place)
-    for command in _commands(place, with_tests):
+    for command in _commands(place):
         started_s = time.monotonic()
         exit_code, output = _run(place, home, command.words)
         print(f"{time.monotonic() - started_s:6.0f} s  {command.text}", flush=True)
@@ -120,8 +119,18 @@ def _follow_readme(place: Place, with_tests: bool) -> str:
             continue
         print(*output.splitlines()[-MAX_LOG_LINES:], sep="\n")
         return f"`{command.text}` {problem}. See {home}"
+    if place.conda_version and not _records_the_same_bytes(home / "checkout/.venv/bin/python"):
+        return f"its simulations differ from those of this Python. See {home}"
     shutil.rmtree(home)
     return ""
+
+
+def _records_the_same_bytes(python: Path) -> bool:
+    test = (
+        "tests/runner/runtimes/test_simulation_reproducible.py::test_another_version_of_python_records_the_same_bytes"
+    )
+    variables = os.environ | {"CHAOSCTL_PYTHON": str(python), "CHAOSCTL_PASSED": ""}  # Each Python repeats the test.
+    return subprocess.call([sys.executable, "-m", "pytest", "-q", test], cwd=ROOT, env=variables) == 0
 
 
 def _create_home(place: Place) -> Path:
@@ -143,7 +152,7 @@ def _create_home(place: Place) -> Path:
     return home
 
 
-def _commands(place: Place, with_tests: bool) -> Iterator[DocCommand]:
+def _commands(place: Place) -> Iterator[DocCommand]:
     """Yield the commands of the README, with those that prepare a place."""
     if place.has_lowest_versions:
         yield DocCommand("make .venv")
@@ -155,12 +164,8 @@ def _commands(place: Place, with_tests: bool) -> Iterator[DocCommand]:
     for command in dict.fromkeys([*find_commands(ROOT / "README.md"), *FIRST_EXAMPLES]):
         if "play" in command.text or command.text == "make site":  # These need a player, or a browser.
             continue
-        if command.text.startswith("make findings"):  # The nightly workflow has a job for these.
-            continue
-        if command.text != "make test" or with_tests:
+        if not command.text.startswith("make findings"):  # The release check has steps for these.
             yield command
-        elif not place.has_lowest_versions:
-            yield DocCommand("uv pip install --constraint requirements-dev.txt -e .[dev]")
     if place.has_cluster:
         yield DocCommand(f"python ../checkout/tests/environments/on_cluster.py {search.text}", search.exit_code)
 

@@ -1,4 +1,4 @@
-"""Mutation testing of the code that injects faults, measures and decides: `make mutation-core`.
+"""Mutation testing of the code that injects faults, measures and decides.
 
     python -m tests.mutants.core --count 50 --seed 1 -- tests
     python -m tests.mutants.core --only verdict/thresholds --seconds 1 -- tests/analysis/verdict

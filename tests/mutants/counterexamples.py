@@ -1,4 +1,4 @@
-"""`make counterexamples`: writes which broken variants and mutants the exhaustive search of `verify` finds.
+"""Writes which broken variants and mutants the exhaustive search of `verify` finds.
 
 Each search is blind: it gets the pattern's general experiment from tests/soak, and nothing that is aimed at the bug.
 The correct pattern gets the same search for longer, and must not be blamed.
@@ -27,11 +27,11 @@ CORRECT_TIME_FACTOR = 3
 
 HEAD = """# Which planted bugs the exhaustive search finds
 
-`make counterexamples` writes this page. It gave each broken variant and mutant {seconds:g} CPU seconds,
+`counterexamples.py` writes this page. It gave each broken variant and mutant {seconds:g} CPU seconds,
 with default options, no script or faults of its own and no seeds of the swarm, and found **{found} of {total}**.
 Of the others, {out_of_reach} were planted for a threshold, or for a check that needs true times or a finished run.
 The rest may need more time, another option or workload, a lost disk, an operator or a long log.
-`make violations` finds all of them with aimed experiments.
+`first_violation.py` finds all of them with aimed experiments.
 
 | pattern | found | not found | not found, and their check cannot decide |
 |---|---|---|---|

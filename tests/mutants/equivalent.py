@@ -1,6 +1,6 @@
 """Generated mutants that no experiment can detect, because they do not change what a pattern guarantees.
 
-mutation.py skips them. Each key is a mutant as `make mutation` prints it, "module.Class.method: old -> new", and each
+mutation.py skips them. Each key is a mutant as that script prints it, "module.Class.method: old -> new", and each
 value says why the change is harmless. test_generated.py fails if a key no longer matches the source.
 """
 

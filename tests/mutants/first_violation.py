@@ -1,4 +1,4 @@
-"""`make violations`: prints how much CPU time it takes to detect each broken variant and mutant.
+"""Prints how much CPU time it takes to detect each broken variant and mutant.
 
 This shows whether a change has made chaosctl worse at finding bugs. hunt.py runs two searches for each bug. The aimed
 one uses the experiment that was written for the bug. The blind one uses the pattern's general experiment in tests/soak
@@ -15,7 +15,7 @@ from typing import Any
 
 from chaosctl.search.pool.local import JobFailure, Pool
 from tests.mutants.hunt import HuntJob, HuntResult, PlantedBug, SearchLimit, SearchResult, hunt, planted_bugs
-from tests.shards import is_due, record_pass
+from tests.resume import is_due, record_pass
 
 Results = dict[PlantedBug, HuntResult]
 

@@ -1,4 +1,4 @@
-"""Runs the unit tests of the judge of trials on a changed copy of the package, for `make mutation`."""
+"""Runs the unit tests of the judge of trials on a changed copy of the package, for mutation.py."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The generated mutants of `make mutation` compile, leave events alone, and are detected by the experiments."""
+"""The generated mutants of mutation.py compile, leave events alone, and are detected by the experiments."""
 
 import ast
 

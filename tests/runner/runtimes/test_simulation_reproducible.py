@@ -1,11 +1,10 @@
 """An experiment and a seed give the same recording in every process, whatever its hash seed and earlier runs.
 
-To compare Python versions too, `make versions` lists their interpreters in CHAOSCTL_PYTHONS.
+To compare Python versions too, tests/environments names another interpreter in CHAOSCTL_PYTHON.
 """
 
 import hashlib
 import os
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -40,7 +39,7 @@ SAMPLE_EXPERIMENTS = [  # Per pattern, one run with losses or crashes, and one w
 ]
 
 SEED = 7
-PYTHONS = shlex.split(os.environ.get("CHAOSCTL_PYTHONS", ""))
+OTHER_PYTHON = os.environ.get("CHAOSCTL_PYTHON", "")
 
 
 def digest(name: str, seed: int) -> str:
@@ -104,15 +103,15 @@ def test_earlier_runs_do_not_affect_the_recording() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("python", PYTHONS)
-def test_other_versions_of_python_record_the_same_bytes(python: str) -> None:
+@pytest.mark.skipif(not OTHER_PYTHON, reason="needs another Python: make release-check ONLY=environments/python")
+def test_another_version_of_python_records_the_same_bytes() -> None:
     files = {name: load_file(path, catalogue()) for name, path in LIBRARY.items()}
     names = [
         name
         for name, file in files.items()
         if isinstance(file, PatternExperiment) and "simulation" in file.expect.runtimes
     ]
-    digests = digests_in_subprocess(names, SEED, hash_seed="5", python=python)
+    digests = digests_in_subprocess(names, SEED, hash_seed="5", python=OTHER_PYTHON)
     assert dict(zip(names, digests, strict=True)) == {name: digest(name, SEED) for name in names}
 
 

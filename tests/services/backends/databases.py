@@ -1,4 +1,4 @@
-"""Run the transaction experiments on PostgreSQL and MariaDB too, and print each verdict: `make databases`.
+"""Run the transaction experiments on PostgreSQL and MariaDB too, and print each verdict.
 
     python -m tests.services.backends.databases               # everything: over an hour
     python -m tests.services.backends.databases outbox/lossy  # only experiments whose name contains this
@@ -28,7 +28,7 @@ from chaosctl.experiment.values import duration_text, parse_duration
 from chaosctl.node.pattern import DatabaseOptions, Options
 from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.catalogue import catalogue
-from tests.shards import is_due, record_pass
+from tests.resume import is_due, record_pass
 
 ROOT = Path(__file__).parents[3]
 FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")

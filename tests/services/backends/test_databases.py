@@ -1,4 +1,4 @@
-"""Tests of `databases.py`, the script behind `make databases`, which runs experiments slowed down on real servers."""
+"""Tests of `databases.py`, the script that runs experiments slowed down on real servers."""
 
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue

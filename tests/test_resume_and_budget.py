@@ -1,4 +1,4 @@
-"""Shards divide the long tests and resume, and a quick test cannot exceed its budget."""
+"""The long tests resume where they stopped, and a quick test cannot exceed its budget."""
 
 import os
 import re
@@ -10,7 +10,7 @@ import pytest
 
 from tests.conftest import HERE
 
-pytestmark = [pytest.mark.thorough, pytest.mark.processes]
+pytestmark = [pytest.mark.conformance, pytest.mark.processes]
 
 NUMBERS = """
 import pytest
@@ -27,31 +27,37 @@ def outcomes(tests, **variables):
     Path("test_it.py").write_text(tests)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("CHAOSCTL_")}
     environment |= {"PYTHONPATH": str(HERE.parent), **{f"CHAOSCTL_{name}": value for name, value in variables.items()}}
-    command = [sys.executable, "-m", "pytest", "-v", "-p", "tests.shards", "-p", "tests.budget"]
+    command = [sys.executable, "-m", "pytest", "-v", "-p", "tests.resume", "-p", "tests.budget"]
     output = subprocess.run(command, env=environment, capture_output=True, text=True, check=False).stdout
     return dict(re.findall(r"^test_it.py::(\S+) ([A-Z]+)", output, re.MULTILINE))
 
 
-@pytest.mark.conformance
-def test_each_test_is_in_one_shard():
-    first, second = (outcomes(NUMBERS, SHARD=shard) for shard in ("1/2", "2/2"))
-    assert 0 < len(first) < 12
-    assert sorted([*first, *second]) == sorted(f"test_it[{number}]" for number in range(12))
-
-
-@pytest.mark.conformance
 def test_only_what_has_not_passed_runs_again():
     assert len(outcomes(NUMBERS, PASSED="passed")) == 12
     Path("mended").touch()
     assert outcomes(NUMBERS, PASSED="passed") == {"test_it[5]": "PASSED"}
 
 
-def test_a_slice_skips_what_does_not_end_in_its_time():
-    tests = "import time\ndef test_endless(): time.sleep(3600)\ndef test_later(): pass"
-    assert outcomes(tests, SECONDS="5") == {"test_endless": "SKIPPED", "test_later": "SKIPPED"}
+def test_the_release_check_continues_after_a_failure_and_repeats_only_what_has_not_passed(tmp_path):
+    script = f"""
+from tests.release_check import run_steps
+run_steps({{
+    "first": ["-c", "print('ran first'); open({str(tmp_path / "mended")!r})"],
+    "second": ["-c", "print('ran second')"],
+}})
+"""
+
+    def steps_that_run():
+        environment = os.environ | {"PYTHONPATH": str(HERE.parent), "CHAOSCTL_PASSED": str(tmp_path / "passed")}
+        output = subprocess.check_output([sys.executable, "-c", script], env=environment, text=True)
+        return re.findall(r"^ran (\w+)", output, re.MULTILINE)
+
+    assert steps_that_run() == ["first", "second"]
+    Path("mended").touch()
+    assert steps_that_run() == ["first"]
+    assert steps_that_run() == []
 
 
-@pytest.mark.conformance
 def test_only_a_quick_test_fails_for_too_much_work():
     tests = """
 import pytest
