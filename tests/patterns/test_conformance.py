@@ -1,7 +1,7 @@
 """Every experiment ends as its file expects, in both runtimes.
 
 CI runs a sample in each runtime. There, the golden transcripts, the mutants and tests/search/test_soak.py cover the
-patterns. `make conformance` simulates all, and runs them on processes too, some in rotation.
+patterns. `make conformance` simulates all, and runs on processes those that show something new there.
 """
 
 import tomllib
@@ -9,7 +9,6 @@ from functools import cache
 
 import pytest
 
-from chaosctl.experiment import library
 from tests.conftest import EXPERIMENTS, skip_at_end, text_of
 from tests.services.backends.conftest import need
 
@@ -22,17 +21,43 @@ SLOWDOWN = 4
 
 
 @cache
+def file_of(name: str) -> dict:
+    return tomllib.loads(text_of(name))
+
+
 def runtimes_of(name: str) -> list[str]:
     """Return the runtimes that an experiment's file allows."""
-    expect = tomllib.loads(text_of(name)).get("expect", {})
+    expect = file_of(name).get("expect", {})
     return expect.get("runtimes", ["processes", "simulation"])
 
 
 SIMULATED = [name for name in EXPERIMENTS if "simulation" in runtimes_of(name)]
-ON_PROCESSES = [name for name in EXPERIMENTS if "processes" in runtimes_of(name)]
 
-ROTATING = set(ON_PROCESSES).intersection(SIMULATED).difference(library.experiment_names())
-"""The others run on processes every night, because they are built in or cannot be simulated."""
+
+def features_of(name: str) -> set[tuple[str, ...]]:
+    """Return what an experiment asks of a runtime: its pattern, its verdict, and its kinds of faults and triggers."""
+    file = file_of(name)
+    features = {("pattern", file["system"]["pattern"]), ("verdict", file.get("expect", {}).get("verdict", "pass"))}
+    for fault in file.get("faults", []):
+        features.add(("fault", fault["kind"]))
+        features.update(("key", key) for key in fault.keys() & {"disk", "match", "until"})
+        features.update(("trigger", key) for key in fault.get("when", ()))
+    return features
+
+
+def choose_for_processes() -> list[str]:
+    """Return the experiments that cannot be simulated, and each of the others that adds a feature.
+
+    Those with a crash come first, because only a restart shows that a pattern's state survives its process.
+    """
+    chosen = [*SAMPLE, *(name for name in EXPERIMENTS if name not in SIMULATED)]
+    seen = set().union(*map(features_of, SAMPLE))
+    candidates = {name: features_of(name) for name in SIMULATED if "processes" in runtimes_of(name)}
+    for name in sorted(candidates, key=lambda name: ("fault", "crash") not in candidates[name]):
+        if candidates[name] - seen:
+            chosen.append(name)
+            seen |= candidates[name]
+    return chosen
 
 
 @pytest.mark.rows(ci={"name": ["base/microservices"]})
@@ -43,10 +68,10 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
     assert run.as_expected, run.why
 
 
-@pytest.mark.rows(ci={"name": SAMPLE}, rotating={"name": ROTATING})
+@pytest.mark.rows(ci={"name": SAMPLE})
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize("name", ON_PROCESSES)
+@pytest.mark.parametrize("name", choose_for_processes())
 def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     servers = [kind for kind in ("postgresql", "mariadb", "redis") if f'"{kind}"' in text_of(name)]
     need(*servers)
