@@ -4,7 +4,8 @@ A command is a line indented by four spaces, a `$` line in a `console` block, a 
 at least three words in backticks. It must exit with 0 unless a comment says `# exits with 2`, or
 "(exits with 2)" follows the backticks.
 
-`make conformance` runs the commands as written. CI runs the faster versions that `fast_version` returns.
+`make conformance` runs the commands with shorter searches (`nightly_version`), and CI avoids real time too
+(`fast_version`).
 """
 
 import re
@@ -32,6 +33,9 @@ NOT_RUN = {
         [f"make findings ONLY={name}" for name in ("etcd-defragment", "zodb", "celery", "better-auth")],
         "installs from registries; `make release-check` runs all findings",
     ),
+    "chaosctl run etcd/partition": "tests/services/servers/test_described.py runs it with more faults",
+    "chaosctl run examples/redis/alone.toml": "tests/services/servers/test_described.py runs it",
+    "chaosctl explore examples/snapshot/log-last.toml": "tests/services/test_crash_points.py explores it",
     "make bench ONLY=etcd": "runs real etcd for seven minutes",
     "pip install '.[cluster]'": INSTALLS,
     'pip install "chaosctl[fuse] @ git+https://github.com/OWNER/chaosctl"': INSTALLS,
@@ -138,7 +142,15 @@ def shell_split(text: str, folder: Path) -> list[str]:
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout.split("\0")[:-1]
 
 
-# Making a command fast enough for CI.
+# Making a command fast enough.
+
+
+def nightly_version(words: list[str]) -> list[str]:
+    """Return a search with fewer seeds or less time. An `explore` that ends by itself stays as it is."""
+    name, *arguments = words
+    if name != "explore":
+        return _shorten_search(words)
+    return [name, "--time", "5s", *_without_option(arguments, "--time")] if "--time" in arguments else words
 
 
 def fast_version(words: list[str]) -> list[str]:

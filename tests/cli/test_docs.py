@@ -1,8 +1,8 @@
 """README and docs/: commands run as a page says, outputs and tables are up to date, links lead somewhere.
 
 A page may show the output of a command, as text or as a table (scripts/write_tables.py). Of such an output, `written`
-is what the page says, and `today()` is what the command prints now. `make conformance` runs
-every command as written. CI shortens the slow ones.
+is what the page says, and `today()` is what the command prints now. doc_commands.py says how the
+tests shorten the slow commands.
 """
 
 import re
@@ -22,7 +22,15 @@ from chaosctl.play.game import Game
 from chaosctl.recording.files.search_documents import label_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.compare.columns import list_columns
-from tests.cli.doc_commands import NOT_RUN, fast_version, find_commands, inline_commands, shell_split, yaml_blocks
+from tests.cli.doc_commands import (
+    NOT_RUN,
+    fast_version,
+    find_commands,
+    inline_commands,
+    nightly_version,
+    shell_split,
+    yaml_blocks,
+)
 from tests.conftest import is_undecided
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
@@ -45,8 +53,6 @@ TABLES = [output for output in OUTPUTS if output.rows]
 PLAIN_OUTPUTS = [output for output in OUTPUTS if not output.rows]
 LINK = re.compile(r"\]\(([^):#]*)(?:#([^)]+))?\)")
 """The end of a local Markdown link, `](file#anchor)`. Either part may be missing."""
-IN_REAL_TIME = [pytest.mark.processes, pytest.mark.timeout(3600)]
-"""Marks for running a page's commands as written. The comparisons of real servers can take more than 15 minutes."""
 HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 
 
@@ -192,7 +198,7 @@ def checkout(tmp_path):
     return tmp_path
 
 
-PAGES_TO_RUN = [page for page in PAGES if page.name not in ("extend.md", TRANSACTIONS)]
+PAGES_TO_RUN = [page for page in PAGES if page.name not in ("extend.md", TRANSACTIONS) and find_commands(page)]
 PAGES_TO_RUN.sort(key=lambda page: page.name == "cheat-sheet.md")  # Last, so that CI runs how-to pages.
 
 
@@ -202,16 +208,18 @@ PAGES_TO_RUN.sort(key=lambda page: page.name == "cheat-sheet.md")  # Last, so th
     ("page", "size"),
     [
         *(pytest.param(page, "short", id=f"{page.name}-short") for page in PAGES_TO_RUN[:2]),
-        *(pytest.param(page, "long", id=f"{page.name}-long", marks=IN_REAL_TIME) for page in PAGES_TO_RUN),
+        *(pytest.param(page, "long", id=f"{page.name}-long", marks=pytest.mark.processes) for page in PAGES_TO_RUN),
     ],
 )
 def test_commands_exit_as_documented(page, size, checkout):
-    """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
+    """In the page's order and in one folder, as a reader would, but with shorter searches (doc_commands.py).
 
     Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
     """
     write_tables.save_files(page, checkout)
     skipped = {*NOT_RUN, *(table.command for table in TABLES)}
+    if page.name == "your-service.md":
+        skipped.add("chaosctl run kvd.toml")  # The README has it too.
     if page in GUIDE:  # No later command needs these runs, and another test compares their outputs.
         skipped |= {output.command for output in write_tables.shown(page)}
     if page.name == "results.zh.md":
@@ -229,7 +237,7 @@ def test_commands_exit_as_documented(page, size, checkout):
         if words[0] == "play":  # It would wait for a player. tests/play/test_guide.py makes the moves of the guide.
             Game(words[1], [], on_processes=False)
             continue
-        arguments = words if size == "long" else fast_version(words)
+        arguments = nightly_version(words) if size == "long" else fast_version(words)
         if size == "short" and page.name == "results.md" and arguments[0] == "compare":  # Together 40 simulations.
             arguments = ["validate", *_options_of_compare(arguments[1:])["experiments"]]
         result = CliRunner().invoke(app, arguments)
