@@ -53,7 +53,6 @@ class Node:
         self.heard_at = monotonic()
         self.replicated = [0, 0]
         self.progress = asyncio.Condition()
-        self.request_count = 0
         self.in_flight = 0
 
     @property
@@ -137,7 +136,6 @@ class Node:
             await asyncio.sleep(WORK_S)
         if not self.is_leader:
             return 503, ""
-        self.request_count += 1
         changes = {path: body} if method == "PUT" else {}
         response = (200, "") if changes else self.read(path)
         return response if await self.commit(changes) else (504, "")

@@ -143,7 +143,7 @@ def test_json_agrees_across_commands(program):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("option", ["--json", "--quiet", "--simulate"])
+@pytest.mark.parametrize("option", ["--json", "--simulate"])
 def test_closed_pipe_keeps_the_exit_code(program, option):
     file = "paxos/no-fault" if option == "--simulate" else program.write(echo_experiment("correct"))
     process = program.start("run", option, file)

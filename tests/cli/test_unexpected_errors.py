@@ -192,7 +192,7 @@ def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_p
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.parametrize(("files", "nodes"), [(6, 3), (20, 3), (64, 20)])
+@pytest.mark.parametrize(("files", "nodes"), [(6, 3), (64, 20)])
 def test_open_file_limit_is_reported(files, nodes, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
 

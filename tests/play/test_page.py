@@ -179,7 +179,7 @@ def test_a_click_on_a_message_shows_its_content_and_can_drop_it(browser):
 
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
-@pytest.mark.parametrize("pattern", HINTS)
+@pytest.mark.parametrize("pattern", ["split-brain", "raft", "two-phase-commit"])
 def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser):
     screen = {"width": 1366, "height": 768, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
@@ -191,7 +191,7 @@ def test_the_challenge_is_met_on_a_page_that_needs_no_scrolling(pattern, browser
             page.follow(hint.steps)
             page.wait_for_text("#goal", "Challenge met")
             page.wait_for_text("#forecast", hint.verdict.upper())
-            if pattern in ("raft", "eventual"):
+            if pattern == "raft":
                 assert page.texts("#logs s, .item s"), "the overwritten value is still there"
             remedy, verdict = next(iter(hint.remedies.items()))
             assert list(page.cure(remedy)) == ["", "violation", "downtime", "cost"]

@@ -95,8 +95,6 @@ def answers_init(behaviour: str) -> bool:
         behaviour = behaviour.replace("restart", "init") if is_restart() else "correct"
     if behaviour == "die-at-init":
         exit_with_error()
-    if behaviour == "die-and-hang-at-init":
-        hang()
     if behaviour == "greets":
         write(b"Hello, I am \x1b[5mready")
     return behaviour not in {"silent-at-init", "greets"}
@@ -112,7 +110,6 @@ AT_FIRST_ECHO = {
     "leave-child": leave_child,
     "flood-stderr": lambda: sys.stderr.write("y" * 500_000),
     "die": exit_with_error,
-    "die-and-hang-at-restart": exit_with_error,
     "hang": hang,
     "log": lambda: print("one echo \x1b[5mseen", file=sys.stderr, flush=True),
     "nest": lambda: write(DEEPLY_NESTED_LINE),

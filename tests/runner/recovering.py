@@ -4,14 +4,12 @@ All nodes share one database, so the store is linearizable. A node that was rest
 
     slow            refuses its first requests
     forgets         the same, but it has also deleted all data
-    wedged          refuses everything
     read-only       refuses everything but reads
     lucky           refuses all writes but one
     one-key         refuses key 1
     one-write       refuses the writes of key 1
     conflicts       fails every cas
     leader-serves   has handed the leadership to n2, and only the leader serves
-    leader-writes   the same, but every node serves reads
 """
 
 import itertools
@@ -42,14 +40,11 @@ def read_value(key):
 
 
 def is_unavailable(node, body, request_number):
-    if behaviour == "leader-writes" and body["type"] == "read":
-        return False
-    if behaviour.startswith("leader"):
+    if behaviour == "leader-serves":
         return node != (read_value("leader") or "n1")
     refuses_after_restart = {
         "slow": request_number < WARM_UP_REQUESTS,
         "forgets": request_number < WARM_UP_REQUESTS,
-        "wedged": True,
         "read-only": body["type"] != "read",
         "lucky": body["type"] == "write" and next(write_numbers) != 1,
         "one-key": body["key"] == 1,

@@ -26,6 +26,12 @@ PROGRAMS = [
     if path.suffix in (".py", ".js")
 ]
 
+CHALLENGERS = (
+    *("echo/echo.py", "unique-ids/uuid4.py", "broadcast/hub.py", "g-counter/slots.py", "kafka/owner.py"),
+    *("txn-rw-register/whole.py", "echo/echo-short.py", "g-counter/overwrite.py", "txn-rw-register/parts.py"),
+)
+"""A correct program for each challenge, and a broken one where no experiment file has one."""
+
 
 @pytest.mark.conformance
 @pytest.mark.processes
@@ -43,15 +49,12 @@ def test_every_example_ends_as_its_file_expects(tmp_path):
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.parametrize(("workload", "program"), PROGRAMS, ids=lambda value: getattr(value, "name", value))
-def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp_path):
-    is_broken = "broken" in program.read_text("utf-8")
-    options = CHALLENGES[workload].split()
-    if workload == "unique-ids" and is_broken:
-        options[-1] += ",kill"  # Its bug shows only after a restart.
-    verdict = Program(tmp_path).verdict_of("test", "-w", workload, "--bin", str(program), *options)
-    expected = "fail" if is_broken else "pass"
-    assert ends_as(verdict, expected), verdict.why
+@pytest.mark.parametrize("program", CHALLENGERS)
+def test_challenge_commands_fail_only_the_broken_programs(program, tmp_path):
+    workload, path = program.partition("/")[0], EXAMPLES / program
+    options = [*CHALLENGES[workload].split(), "--time-limit=8"]
+    verdict = Program(tmp_path).verdict_of("test", "-w", workload, "--bin", str(path), *options)
+    assert ends_as(verdict, "fail" if "broken" in path.read_text("utf-8") else "pass"), verdict.why
 
 
 def test_each_challenge_has_a_right_and_a_wrong_program_in_two_languages():

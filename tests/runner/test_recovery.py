@@ -43,7 +43,7 @@ def run_with(on_processes, tmp_path):
 
 @pytest.mark.thorough
 @pytest.mark.rows(ci=1)
-@pytest.mark.parametrize("behaviour", ["leader-serves", "leader-writes", "slow"])
+@pytest.mark.parametrize("behaviour", ["leader-serves", "slow"])
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
     run = run_with(behaviour)
     assert run.as_expected, run.why
@@ -54,13 +54,7 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
 @pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("behaviour", "nodes", "unserved"),
-    [
-        ("read-only", 3, {"write", "cas"}),
-        ("wedged", 3, {"read"}),
-        ("one-key", 3, {"read"}),
-        ("lucky", 1, {"write"}),
-        ("conflicts", 1, {"cas"}),
-    ],
+    [("read-only", 3, {"write", "cas"}), ("one-key", 3, {"read"}), ("lucky", 1, {"write"}), ("conflicts", 1, {"cas"})],
 )
 def test_a_partial_recovery_does_not_pass(run_with, behaviour, nodes, unserved):
     run = run_with(behaviour, nodes, timeout="1s", recovery_timeout="2s")
@@ -99,9 +93,7 @@ class Mine(System):
     ("method", "message"),
     [
         ("write(self, client, key, value): valeus", "write raised NameError"),
-        ("read(self, key): pass", "read raised TypeError"),
         ("start(self): self.nod", "start raised AttributeError"),
-        ("term_led(self, client): {}['term']", "term_led raised KeyError"),
     ],
 )
 def test_a_programming_error_in_a_system_file_ends_the_run_with_its_line(on_processes, tmp_path, method, message):

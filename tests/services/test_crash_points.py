@@ -158,15 +158,14 @@ def test_the_sole_copy_leaves_a_majority_up_while_clients_write_and_while_they_r
 @needs_filter
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGKILL])
-def test_no_held_process_outlives_chaosctl(signal_number):
+def test_no_held_process_outlives_chaosctl():
     """The program tells its ID just before its point, so the signal comes while it is held."""
     file = store_with("def take_snapshot():\n", "def take_snapshot():\n    print('pid', os.getpid())\n")
     overrides = [f"--set={each}" for each in settings(crash("create snapshot.new:post"))]
     with subprocess.Popen([sys.executable, "-m", "chaosctl", "run", file, *overrides], stdout=subprocess.PIPE) as run:
         log = wait_until(lambda: next(Path().glob("results/*/2*/nodes/n1/stderr.log"), None))
         pid = int(wait_until(lambda: log.read_text().partition("pid ")[2].partition("\n")[0]))
-        os.kill(run.pid, signal_number)
+        os.kill(run.pid, signal.SIGKILL)
         run.communicate(timeout=HANG_TIMEOUT_S)
     wait_until(lambda: not psutil.pid_exists(pid) or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE)
 

@@ -201,9 +201,9 @@ def test_crash_points_without_end_leave_half_of_the_time_to_random_steps(run_for
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize("passes_before", [0, 1])
 @pytest.mark.parametrize(
-    ("verdicts", "exit_code"), [("unknown pass", 0), ("unknown unknown", 4), ("unknown fail", 1), ("suspected pass", 4)]
+    ("passes_before", "verdicts", "exit_code"),
+    [(0, "unknown pass", 0), (1, "unknown unknown", 4), (1, "unknown fail", 1), (0, "suspected pass", 4)],
 )
 def test_an_unknown_run_is_repeated_once_before_it_decides(run_for, passes_before, verdicts, exit_code):
     result, runs = run_for("--seeds 3", *["pass"] * passes_before, *verdicts.split())

@@ -63,7 +63,7 @@ ALL_MATTERS = '--set=expect.matters=["*"]'
 
 
 @pytest.mark.conformance
-def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accepts_it():
+def test_a_compose_file_and_a_command_find_that_redis_forgets():
     copy_project("blog")
     command = [ALL_MATTERS, "--only=POST", "--", "python3", "scenario.py"]
 
@@ -72,8 +72,6 @@ def test_a_compose_file_and_a_command_find_that_redis_forgets_and_one_line_accep
     assert finding["cause"] == "lost in a crash of job-queue"
     assert "without `appendonly yes`" in finding["details"][0]
     assert chaosctl("run", finding["file"]).returncode == ExitCode.REGRESSED
-    accept = f'expect.accept."{finding["keys"][0]}"=known'
-    assert chaosctl("explore", "compose.yaml", "--set", accept, *command).returncode == ExitCode.PASSED
 
 
 MIGRATE = '--set=system.services.api.before_start=["migrate"]'
@@ -82,10 +80,8 @@ REDEEM = ["--", "curl", "--fail", "--silent", "--request", "POST", "{url}/redeem
 
 
 @pytest.mark.conformance
-def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_is_named():
+def test_a_database_without_a_kind_is_named():
     copy_project("vouchers")
-
-    assert chaosctl("explore", "compose.yaml", MIGRATE, ALL_MATTERS, *REDEEM).returncode == ExitCode.REGRESSED
 
     no_kind = '--set=system.services.store.kind=""'
     unseen = chaosctl("explore", "compose.yaml", "--json", "--limit=1", MIGRATE, no_kind, *REDEEM)
@@ -93,14 +89,13 @@ def test_a_database_that_the_project_builds_is_compared_and_one_without_a_kind_i
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("delay_s", [0, 15])
-def test_a_migration_that_nothing_declares_is_known_by_its_end(delay_s):
+def test_a_migration_that_nothing_declares_is_known_by_its_end():
     copy_project("vouchers")
     with Path("compose.yaml").open("a") as file:
-        file.write(f"""
+        file.write("""
   tables:
     image: python:3.11
-    command: sh -c "sleep {delay_s} && python3 /vouchers.py migrate"
+    command: sh -c "sleep 15 && python3 /vouchers.py migrate"
     environment: *login
     volumes: ["./vouchers.py:/vouchers.py:ro"]
 """)
@@ -125,18 +120,6 @@ def test_the_instances_of_a_search_share_one_build(monkeypatch, tmp_path_factory
     assert (result["verdict"], bool(result["findings"][0]["file"])) == ("fail", True)
     assert "instance" not in process.stderr
     assert len(re.findall(r" build$", spy.with_suffix(".log").read_text(), re.MULTILINE)) == 1
-
-
-@pytest.mark.conformance
-def test_a_request_that_fails_without_the_migration_shows_the_log_of_that_moment():
-    copy_project("vouchers")
-
-    process = chaosctl("explore", "compose.yaml", *REDEEM)
-
-    assert process.returncode == ExitCode.RUN_ERROR
-    assert 'api: psycopg.errors.UndefinedTable: relation "redeemed" does not exist' in process.stderr
-    assert "before_start" in process.stderr
-    assert "ready to accept connections" not in process.stderr
 
 
 @pytest.fixture

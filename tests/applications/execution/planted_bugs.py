@@ -4,7 +4,6 @@ Each request is `METHOD /ACTION/ID[/ARGUMENT]`, and calls the function ACTION in
 function is its correct twin. test_kinds_of_bugs.py has the scenarios.
 """
 
-import json
 import os
 import smtplib
 import socketserver
@@ -18,9 +17,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 BUG = os.environ["BUG"] == "1"
 LOCK = "" if BUG else " FOR UPDATE"
 SCHEMA = """
-    CREATE TABLE things (id text PRIMARY KEY, amount int DEFAULT 1, state text DEFAULT 'open', doc jsonb DEFAULT '{}');
-    CREATE TABLE members (thing text, name text, amount int DEFAULT 10, role text DEFAULT 'admin',
-        UNIQUE (thing, name));
+    CREATE TABLE things (id text PRIMARY KEY, amount int DEFAULT 1, state text DEFAULT 'open');
+    CREATE TABLE members (thing text, name text, amount int DEFAULT 10, UNIQUE (thing, name));
     CREATE TABLE records (id serial PRIMARY KEY, thing text);
     CREATE TABLE jobs (thing text PRIMARY KEY)"""
 
@@ -59,26 +57,6 @@ def create(db, key):
 
 def like(db, key):
     update(db, "amount", key, column(db, "amount", key) + 1)
-
-
-def prefer(db, key, name):
-    update(db, "doc", key, json.dumps(column(db, "doc", key) | {name: True}))
-
-
-def buy(db, key, _buyer):
-    if not column(db, "amount", key):
-        return 409
-    db.execute("UPDATE things SET amount = amount - 1 WHERE id = %s", [key])
-    return record(db, key)
-
-
-def resign(db, key, name):
-    column(db, "id", key)
-    others = "SELECT FROM members WHERE thing = %s AND name <> %s AND role = 'admin'"
-    if not db.execute(others, [key, name]).rowcount:
-        return 409
-    db.execute("UPDATE members SET role = 'guest' WHERE thing = %s AND name = %s", [key, name])
-    return None
 
 
 def pay(db, key):
@@ -164,10 +142,6 @@ def call_bank(key, timeout):
         return bank.getresponse().status
     finally:
         bank.close()
-
-
-def charge(db, key):
-    return 502 if call_bank(key, timeout=2) != 200 and not BUG else update(db, "state", key, "paid")
 
 
 def quote(db, key):

@@ -4,10 +4,7 @@ A PUT stores a note, counts it, clears its cache, and leaves a row in an outbox.
 each such row. The environment variable BUG plants one of these:
 
     lost-count    The counter is read, raised and written back without a lock.
-    stale-cache   An error while clearing the cache is ignored.
-    no-key        The worker's call has no idempotency key, so a repeated one sends a second mail.
-    drops-mail    The worker deletes the row of the outbox before it calls.
-    rare-mail     As no-key, but only once, so that it does not happen again on new servers.
+    rare-mail     One repeated call of the worker has no idempotency key. That does not happen again on new servers.
 """
 
 import os
@@ -60,8 +57,7 @@ def write(name, text, is_new):
         cursor.execute("UPDATE totals SET edits = %s", [cursor.fetchone()[0] + 1])
         cursor.execute("UPDATE notes SET text = %s WHERE name = %s", [text, name])
         cursor.execute("INSERT INTO outbox VALUES (%s)", [os.urandom(16).hex()])
-    with suppress(Exception if BUG == "stale-cache" else ()):
-        cache().delete(f"note:{name}")
+    cache().delete(f"note:{name}")
 
 
 def read(name):
@@ -105,9 +101,7 @@ def send_mail():
         cursor.execute("SELECT name FROM outbox")
         for (name,) in cursor.fetchall():
             cursor.execute("DELETE FROM outbox WHERE name = %s", [name])
-            if BUG == "drops-mail":
-                cursor.connection.commit()
-            headers = {} if BUG == "no-key" else {"Idempotency-Key": name}
+            headers = {"Idempotency-Key": name}
             if BUG == "rare-mail" and name in mailed and not os.path.exists(os.environ["ONCE"]):
                 os.mknod(os.environ["ONCE"])
                 headers = {}

@@ -85,17 +85,10 @@ def test_a_search_that_was_cut_short_does_not_pass():
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize(
-    ("bug", "option", "gap"),
-    [
-        ("none", "--time=1ms", "did not run"),
-        ("new-paths", "--limit=1", "its label is never the same"),
-    ],
-)
-def test_traffic_that_got_no_fault_makes_the_verdict_unknown(bug, option, gap):
-    result = explore(write_shop(bug), option)
+def test_traffic_that_got_no_fault_makes_the_verdict_unknown():
+    result = explore(write_shop("new-paths"), "--limit=1")
     assert result["verdict"] == "unknown"
-    assert gap in str(result["gaps"])
+    assert "its label is never the same" in str(result["gaps"])
 
 
 @pytest.mark.conformance
@@ -159,11 +152,7 @@ def test_a_regression_test_passes_after_the_fix():
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     ("name", "bug", "titles"),
-    [
-        ("outbox", "none", set()),
-        ("outbox", "not-idempotent", {'"payment" happened twice.'}),
-        ("dual-write", "dual-write", {'"payment" did not happen.'}),
-    ],
+    [("outbox", "none", set()), ("dual-write", "dual-write", {'"payment" did not happen.'})],
 )
 @pytest.mark.usefixtures("servers")
 def test_exactly_the_bugs_of_the_example_shop_are_found(name, bug, titles):
@@ -182,12 +171,3 @@ def test_a_request_that_reached_no_server_is_lost_even_without_pending_queries()
     assert finding["verdict"] == "fail"
     assert finding["title"].startswith("Acknowledged work is lost (")
     assert "did not happen" in finding["title"]
-
-
-@pytest.mark.conformance
-@pytest.mark.usefixtures("servers")
-def test_celery_loses_a_task_with_the_answer_to_brpop_despite_late_acks():
-    pytest.importorskip("celery")
-    result = explore(EXAMPLES / "celery/late-ack.toml")
-    assert result["verdict"] == "fail", result["why"]
-    assert "BRPOP" in str(result["findings"])

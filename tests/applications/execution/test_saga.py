@@ -24,19 +24,14 @@ target = "trips"
 restart_after = "10ms"
 when = { from = "hotels", to = "trips", message = "answer to POST /book" }
 """
-EFFECTS = """[expect.effects]
-charge = { sql = "SELECT trip FROM ledger WHERE kind = 'charge'" }
-refund = { sql = "SELECT trip FROM ledger WHERE kind = 'refund'" }
-room = { sql = "SELECT trip FROM bookings WHERE status = 'booked'" }
-"""
 
 
-def run_saga(name, trials, expect=""):
+def run_saga(name, trials):
     """Return the exit code, and the report in one line."""
     require("postgresql")
     for source in (EXAMPLES / "saga").glob("*.*"):
         text = source.read_text().replace('"python3"', json.dumps(sys.executable))
-        Path(source.name).write_text(text + expect if source.stem == name else text)
+        Path(source.name).write_text(text)
     Path("trials.toml").write_text(f'name = "trials"\napplication = "{name}.toml"\n{trials}')
     process = run_chaosctl("run", "trials.toml")
     return process.returncode, " ".join(process.stdout.split())
@@ -52,10 +47,3 @@ def test_a_forgotten_compensation_fails():
 def test_a_saga_passes_if_it_or_its_recovery_undoes_each_step():
     code, report = run_saga("compensates", LOST_ANSWER + CRASH)
     assert code == ExitCode.PASSED, report
-
-
-def test_declared_effects_change_no_verdict_on_a_saga():
-    code, report = run_saga("compensates", LOST_ANSWER, EFFECTS)
-    assert code == ExitCode.PASSED, report
-    code, report = run_saga("forgets", LOST_ANSWER, EFFECTS)
-    assert code == ExitCode.REGRESSED, report

@@ -1,4 +1,4 @@
-"""`chaosctl explore` judges a scenario by its changes: it finds planted bugs without a query, and passes their twins.
+"""`chaosctl explore` judges a scenario by its changes: it finds planted bugs without a query, and passes a fix.
 
 planted_notes.py explains its bugs. test_explore_application.py explains the result.
 """
@@ -115,21 +115,10 @@ def test_a_regression_test_fails_until_the_fix_and_a_finding_can_be_accepted():
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize(
-    ("bug", "kind", "cause"),
-    [
-        ("none", "postgresql", None),
-        ("none", "mariadb", None),
-        ("lost-count", "mariadb", "PUT /notes/*, race: totals"),
-        ("stale-cache", "postgresql", "missing: note:{id}"),
-        ("no-key", "postgresql", "PUT /notes/*, doubled: mail"),
-        ("drops-mail", "postgresql", "missing: mail"),
-    ],
-)
-def test_each_bug_is_found_by_its_cause(bug, kind, cause):
-    result = explore_notes(bug, kind=kind)
-    assert result["verdict"] == ("fail" if cause else "pass"), result["why"]
-    assert [finding["cause"] for finding in result["findings"]][:1] == ([cause] if cause else [])
+def test_a_race_is_found_in_mariadb():
+    result = explore_notes("lost-count", kind="mariadb")
+    assert result["verdict"] == "fail", result["why"]
+    assert result["findings"][0]["cause"] == "PUT /notes/*, race: totals"
 
 
 @pytest.mark.conformance
@@ -140,24 +129,11 @@ def test_a_bug_that_shows_only_once_does_not_pass(tmp_path):
 
 
 @pytest.mark.conformance
-def test_an_ignored_column_is_not_compared():
-    assert explore_notes("lost-count", '--set=expect.ignore=["totals.edit*"]')["verdict"] == "pass"
-
-
-@pytest.mark.conformance
-@pytest.mark.parametrize(
-    ("code", "words"),
-    [
-        ("print('no luck'); exit(3)", ["fails without any fault, with status 3", "no luck"]),
-        ("pass", ["sends no request", "$BASE_URL"]),
-        ("print('asleep', flush=True); time.sleep(999)", ["hangs", "asleep"]),
-        ("post(); open('first', 'x')", ["when it runs again", "$CHAOSCTL_ID", "FileExistsError"]),
-    ],
-)
-def test_an_unusable_scenario_ends_before_the_first_trial(code, words):
+def test_a_scenario_that_works_only_once_ends_before_the_first_trial():
     copy_tickets()
-    post = "post = lambda: urllib.request.urlopen(os.environ['BASE_URL'] + '/shows/a?seats=1', b'')"
-    Path("scenario.py").write_text(f"import os, time, urllib.request\n{post}\n{code}")
+    post = "urllib.request.urlopen(os.environ['BASE_URL'] + '/shows/a?seats=1', b'')"
+    Path("scenario.py").write_text(f"import os, urllib.request\n{post}\nopen('first', 'x')")
     process = run_chaosctl("explore", "tickets.toml", "--set=recovery_timeout=5s")
     assert process.returncode == ExitCode.RUN_ERROR
-    assert [word for word in words if word not in process.stderr] == []
+    for words in ("when it runs again", "$CHAOSCTL_ID", "FileExistsError"):
+        assert words in process.stderr

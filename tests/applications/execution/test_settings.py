@@ -15,11 +15,8 @@ from tests.services.servers.plans import plan_with
     ("kind", "right", "wrong"),
     [
         ("postgresql", "jit = false", "max_prepared_transaction = 5"),
-        ("postgresql", "temp_file_limit = -1", 'lock_timeout = "soon"'),
         ("mariadb", "general_log = false", "max_conections = 5"),
-        ("mariadb", "max_connections = 50", 'sql_mode = "LAX"'),
         ("redis", 'save = "60 1"', 'maxmemory-policy = "never"'),
-        ("redis-sentinel", "lazyfree-lazy-expire = true", "max-memory = 5"),
         ("etcd", "pre-vote = true", "snapshot-cont = 5"),
         ("nats", '"jetstream.max_file_store" = 100000000', "max_paylod = 5"),
         ("rabbitmq", "heartbeat = 5", "consumer_timout = 5"),

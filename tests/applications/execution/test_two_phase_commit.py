@@ -54,9 +54,9 @@ def test_a_decision_that_is_logged_late_loses_half_a_transfer(tmp_path):
     assert not symptom.doubt
 
 
-@pytest.mark.parametrize("begin", ['"BEGIN"', '"BEGIN; LOCK TABLE accounts"'])
-def test_a_branch_in_doubt_is_a_finding_and_blocks_no_later_trial(tmp_path, begin):
-    first, later = run_trials(tmp_path, "in-doubt", BEFORE_DECISION, BETWEEN_COMMITS, change=('"BEGIN"', begin))
+def test_a_branch_in_doubt_is_a_finding_and_blocks_no_later_trial(tmp_path):
+    change = '"BEGIN"', '"BEGIN; LOCK TABLE accounts"'
+    first, later = run_trials(tmp_path, "in-doubt", BEFORE_DECISION, BETWEEN_COMMITS, change=change)
     assert (first.kind, first.subjects, first.doubt) == ("in doubt", ["checking", "savings"], "")
     assert later is None
 

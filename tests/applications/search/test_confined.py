@@ -21,7 +21,7 @@ def test_a_search_in_a_container_warns_once_for_all_its_instances():
     need("postgresql")
     chaosctl = [*CONFINE, "env", f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}", "chaosctl"]
     subprocess.run([*chaosctl, "new", "application"], check=True)
-    command = [*chaosctl, "explore", "tickets.toml", "--workers=2"]
+    command = [*chaosctl, "explore", "tickets.toml", "--workers=2", "--only=tickets/", "--limit=2"]
     search = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "Starting fresh servers" in search.stderr
     assert search.stderr.count("Other users of this machine can connect") == 1

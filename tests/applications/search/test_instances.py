@@ -45,15 +45,6 @@ pytestmark = [pytest.mark.processes, pytest.mark.conformance, pytest.mark.timeou
 # One plan for all.
 
 
-@pytest.mark.parametrize("workers", [1, 3])
-def test_any_number_of_workers_runs_each_trial_once_and_finds_the_same(workers):
-    write_till()
-    result = explore(f"--workers={workers}")
-    assert_is_whole(result)
-    assert result["workers"] <= workers
-    assert not any("instance" in remark for remark in result["remarks"])
-
-
 def test_limit_holds_for_all_workers_together_and_a_log_of_the_output_is_no_shared_file():
     write_till()
     command = shlex.join([*CHAOSCTL, "explore", "till.toml", "--json", "--workers=2", "--limit=7"])
@@ -79,7 +70,7 @@ def test_time_counts_from_the_first_trial_and_tee_causes_no_fallback():
 
 @pytest.mark.parametrize(
     ("moment", "workers", "victim"),
-    [("Starting the application", 1, 0), ("suspect", 1, 0), ("suspect", 2, 0), ("reproduce the suspects", 1, -1)],
+    [("suspect", 2, 0), ("reproduce the suspects", 1, -1)],
 )
 def test_a_killed_instance_is_replaced(moment, workers, victim):
     write_till()
@@ -98,13 +89,6 @@ def test_an_application_that_a_trial_has_wrecked_is_replaced():
     result = explore("--workers=1", "--only=ship", "--limit=3", "--set=recovery_timeout=2s")
     assert result["findings"]
     assert result["tried"] == 3
-
-
-def test_a_scenario_that_fails_without_faults_is_an_error():
-    write_till()
-    process = chaosctl("explore", "till.toml", "--workers=2", "--", "false")
-    assert process.returncode == ExitCode.RUN_ERROR
-    assert "fails without any fault" in process.stderr
 
 
 # Applications that cannot run twice.
@@ -131,15 +115,14 @@ def test_a_fixed_port_that_looks_like_a_random_one_shows_when_the_second_instanc
     assert "another one" in fallback_of(explore("--workers=3", "--only=pay"))
 
 
-@pytest.mark.parametrize(("variable", "is_outside"), [("JOURNAL", False), ("JOURNAL", True)])
-def test_a_shared_file_is_named(variable, is_outside, tmp_path_factory):
-    write_till(**{variable: (tmp_path_factory.mktemp("outside") if is_outside else Path()) / "state.db"})
+def test_a_shared_file_is_named():
+    write_till(JOURNAL="state.db")
     assert "state.db. Put it under {data}" in fallback_of(explore("--workers=2", "--only=pay"))
 
 
 def test_a_file_that_is_read_only_after_a_fault_leaves_one_instance():
     write_till(SPOOL="calls.log")
-    result = explore("--workers=2")
+    result = explore("--workers=2", "--only=pay")
     assert_is_whole(result)
     assert "calls.log. Put it under {data}" in result["remarks"][0]
 
@@ -167,12 +150,11 @@ def _own_temporary_folder(monkeypatch):
 
 
 @pytest.mark.usefixtures("_own_temporary_folder")
-@pytest.mark.parametrize("count", [1, 2])
-def test_ctrl_c_keeps_the_suspects(count):
+def test_ctrl_c_keeps_the_suspects():
     write_till()
     with exploring("--workers=2") as process:
         wait_for_line(process, "suspect")
-        for _ in range(count):
+        for _ in range(2):
             process.send_signal(signal.SIGINT)
             time.sleep(0.05)
         result = result_of(process)
@@ -183,8 +165,9 @@ def test_ctrl_c_keeps_the_suspects(count):
 
 
 @pytest.mark.usefixtures("_own_temporary_folder")
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT], ids=lambda number: number.name)
-@pytest.mark.parametrize("moment", ["Starting the application", "Running", "reproduce the suspects"])
+@pytest.mark.parametrize(
+    ("moment", "number"), [("Starting the application", signal.SIGINT), ("reproduce the suspects", signal.SIGKILL)]
+)
 def test_nothing_stays_after_a_signal_at_any_moment(moment, number):
     write_till()
     with exploring("--workers=2") as process:
@@ -195,10 +178,9 @@ def test_nothing_stays_after_a_signal_at_any_moment(moment, number):
     assert_nothing_stays()
 
 
-@pytest.mark.parametrize("workers", [1, 2])
-def test_ctrl_c_after_a_finding_keeps_its_verdict_and_its_test(workers):
+def test_ctrl_c_after_a_finding_keeps_its_verdict_and_its_test():
     write_till()
-    with exploring(f"--workers={workers}") as process:
+    with exploring("--workers=2") as process:
         wait_for_line(process, "New suspect: ")
         wait_for_line(process, "Found: ")
         process.send_signal(signal.SIGINT)

@@ -57,10 +57,9 @@ def harm_an_instance(chance):
         harm(chance.choice([pid for pid in instances() if descendants(pid)]))
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_a_search_that_is_frozen_killed_and_resumed_finds_the_same(seed):
+def test_a_search_that_is_frozen_killed_and_resumed_finds_the_same():
     write_till()
-    chance, finished = random.Random(seed), set()
+    chance, finished = random.Random(0), set()
     for number in [*chance.sample([signal.SIGKILL, signal.SIGINT], 2), None]:
         with exploring("--resume", f"--workers={chance.choice([1, 2])}") as process:
             wait_for_line(process, "Running")

@@ -22,7 +22,7 @@ from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import plan_of, text_of
-from tests.reports.run_files import BUILT_IN, SERVERS, Files
+from tests.reports.run_files import BUILT_IN, Files
 from tests.reports.steady_load import PASS, REFUSED, add_workload
 from tests.services.backends.conftest import need
 
@@ -101,10 +101,9 @@ def test_every_line_follows_from_the_files(name, tmp_path):
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.parametrize("name", [name for name, servers in SERVERS.items() if servers])
-def test_every_line_follows_from_the_files_of_a_run_with_servers(name, on_processes):
-    need(*SERVERS[name])
-    check_every_line(on_processes(name).finished.folder)
+def test_every_line_follows_from_the_files_of_a_run_with_servers(on_processes):
+    need("postgresql")
+    check_every_line(on_processes("two-phase-commit/postgresql-server-crash").finished.folder)
 
 
 @pytest.mark.conformance

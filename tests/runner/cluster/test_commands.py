@@ -28,7 +28,7 @@ def command_fault(start, end, timeout=None):
 
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
-@pytest.mark.parametrize("signal_number", [None, signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize("signal_number", [None, signal.SIGINT, signal.SIGKILL])
 def test_the_end_command_runs_however_the_run_ends(program, signal_number):
     marker = program.folder / "disturbed"
     fault = command_fault(["touch", str(marker)], ["rm", str(marker)])

@@ -247,12 +247,6 @@ restart_after = "100ms"
     [
         ("die-at-restart", {"died": 1}, "n2 could not restart"),
         ("silent-at-restart", {"no-init-ok": 1}, "n2 could not restart"),
-        pytest.param(
-            "die-and-hang-at-restart",
-            {"died": 1, "no-init-ok": 1},
-            "n2 exited unexpectedly",
-            marks=pytest.mark.conformance,
-        ),
     ],
 )
 def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypatch, behaviour, problems, why):

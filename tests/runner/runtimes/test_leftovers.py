@@ -21,7 +21,7 @@ from tests.runner.runtimes.runner_to_kill import COMMANDS
 pytestmark = pytest.mark.processes
 
 RUNNER_COMMAND = [sys.executable, str(Path(__file__).with_name("runner_to_kill.py"))]
-SIGNALS = [signal.SIGKILL] * 20 + [signal.SIGTERM] * 5 + [signal.SIGINT] * 5
+SIGNALS = [signal.SIGKILL] * 7 + [signal.SIGTERM] * 2 + [signal.SIGINT]
 STARTUP_RANGE_S = (0.05, 0.9)
 """Roughly from the runner's first imports to its first restarts."""
 
@@ -58,7 +58,6 @@ def start_runner(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize(("signal_number", "delay_s"), signals_with_delays())
 def test_a_signal_at_a_random_time_leaves_no_process(start_runner, signal_number, delay_s):
     process, mark = start_runner()

@@ -123,8 +123,7 @@ def test_a_hanging_job_ends_with_its_search(address, distributed, tmp_path):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("signal_name", ["SIGKILL", "SIGTERM"])
-def test_a_sweep_resumes_after_its_scheduler_is_lost(address, signal_name, tmp_path, monkeypatch):
+def test_a_sweep_resumes_after_its_scheduler_is_lost(address, tmp_path, monkeypatch):
     sweep = ["sweep", "paxos/no-accept-quorum", "--seeds=100", "--json", "--dask"]
     scheduler_file = tmp_path / "scheduler.json"
     options = [
@@ -145,7 +144,7 @@ def test_a_sweep_resumes_after_its_scheduler_is_lost(address, signal_name, tmp_p
         lost_address = json.loads(wait_until(lambda: scheduler_file.exists() and scheduler_file.read_text()))["address"]
         command = start("chaosctl", *sweep, lost_address, stderr=subprocess.PIPE)
         wait_until(lambda: list(tmp_path.glob("results/*/sweep/*.jsonl")))
-        scheduler.send_signal(signal.Signals[signal_name])
+        scheduler.kill()
         _, stderr = command.communicate(timeout=HANG_TIMEOUT_S)
 
     assert command.returncode == 3

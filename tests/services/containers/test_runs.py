@@ -236,7 +236,6 @@ def text_of_logs():
         ({"build": {"context": ".", "dockerfile": "Broken"}}, "no compiler"),
         ({"healthcheck": {"test": "echo no licence; false"}}, "no licence"),
         ({"command": ["sh", "-c", "echo no settings; exit 7"]}, "api: no settings"),
-        ({"command": ["no-such-program"]}, "no-such-program"),
     ],
 )
 def test_a_project_that_does_not_start_says_why(settings, message):
@@ -282,8 +281,11 @@ def start_and_wait_for(name_filter):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-@pytest.mark.parametrize("moment", ["chaosctl-", "-api$"], ids=["while it builds", "while it runs"])
+@pytest.mark.parametrize(
+    ("moment", "number"),
+    [("chaosctl-", signal.SIGINT), ("-api$", signal.SIGKILL)],
+    ids=["while it builds", "while it runs"],
+)
 def test_nothing_stays_behind_after_a_signal(moment, number):
     process = start_and_wait_for(moment)
 

@@ -4,8 +4,8 @@ Its arguments are NAME LISTEN PEERS DATA_FOLDER BUG. Among the nodes that it hea
 name, and a node leads if a majority backs it. As a store, the first node logs each write and copies it to all others.
 BUG plants one of these:
 
-    answers-before-sync   A write is acknowledged, and synced right afterwards.
-    answers-before-others The same, and key 1 goes first. So while a sync is held, only its write is acknowledged.
+    answers-before-others A write is acknowledged, and synced right afterwards. Key 1 goes first.
+                          So while a sync is held, only its write is acknowledged.
     shows-before-sync     A read returns a value whose sync is still under way.
     never-syncs           No write is synced.
     answers-before-copy   A write is acknowledged, and copied right afterwards.

@@ -3,19 +3,17 @@
 Each node answers from its file "log" in DATA. A shared file outside of DATA stands in for replication: a node copies
 new elements from there, and can compare its log with it.
 
-    exits, exits-late, refuses, hangs    correct: it stops or refuses at an error, and if its log is damaged
-    ignores                              acknowledges in spite of an error, and trusts its log
-    retries                              repeats a failed sync
-    stays-down                           exits at an error, and never starts again
-    spreads                              all nodes refuse for good once one has found its log damaged
+    exits, refuses    correct: it stops or refuses at an error, and if its log is damaged
+    ignores           acknowledges in spite of an error, and trusts its log
+    retries           repeats a failed sync
+    stays-down        exits at an error, and never starts again
+    spreads           all nodes refuse for good once one has found its log damaged
 """
 
 import fcntl
 import json
 import os
 import sys
-import threading
-import time
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -75,8 +73,6 @@ def handle_error():
         gave_up.touch()
     if behaviour in ("exits", "stays-down"):
         os._exit(3)
-    if behaviour == "exits-late":
-        threading.Timer(1.5, os._exit, [0]).start()
     return behaviour == "ignores"
 
 
@@ -107,8 +103,6 @@ with locked():
     was_intact = is_intact()
 if not was_intact and behaviour in ("exits", "stays-down"):
     sys.exit("fatal: the log cannot be trusted")
-if not was_intact and behaviour == "hangs":
-    time.sleep(3600)
 if not was_intact and behaviour == "spreads":
     gave_up.touch()
 host, port = address.split(":")

@@ -23,7 +23,7 @@ def plan(behaviour, *faults, nodes=3, keys=""):
         duration = "1500ms"
         grace = "0s"
         settle = "0s"
-        recovery_timeout = "{4 if behaviour in ("spreads", "refuses", "hangs") else 30}s"
+        recovery_timeout = "{4 if behaviour in ("spreads", "refuses") else 30}s"
         faults = [{", ".join(faults)}]
         workload = {{ kind = "g-set", rate = 40, timeout = "5s" }}
         {keys}
@@ -63,13 +63,7 @@ def error(mode, duration="800ms"):
 @pytest.mark.rows(ci=2)
 @pytest.mark.parametrize(
     ("behaviour", "expected"),
-    [
-        ("ignores", "fail: durability"),
-        ("exits", "pass"),
-        ("exits-late", "pass"),
-        ("refuses", "pass"),
-        ("stays-down", "fail: progress: n1 could not restart"),
-    ],
+    [("ignores", "fail: durability"), ("exits", "pass"), ("stays-down", "fail: progress: n1 could not restart")],
 )
 def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
     assert outcome(plan(behaviour, error("full"), nodes=1, keys="wait_for_recovery = true")).startswith(expected)
@@ -81,13 +75,7 @@ def test_a_full_disk_allows_an_exit_but_no_lost_write(behaviour, expected):
 @pytest.mark.rows(ci=1)
 @pytest.mark.parametrize(
     ("behaviour", "expected", "waits_for_recovery"),
-    [
-        ("retries", "fail: durability", False),
-        ("ignores", "fail: durability", False),
-        ("exits", "pass", False),
-        ("ignores", "fail: durability", True),
-        ("refuses", "pass", True),
-    ],
+    [("retries", "fail: durability", False), ("refuses", "pass", True)],
 )
 def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, waits_for_recovery):
     cut = damage("lose-unsynced", '"n1"', at="500ms" if waits_for_recovery else "1200ms")
@@ -127,17 +115,12 @@ LOSS = ("fail: durability", "fail: set-full")
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.rows(ci=2)
 @pytest.mark.parametrize(
     ("how", "behaviour", "verdict", "words"),
     [
         ("flip", "ignores", LOSS, "n2's file log has a bit flipped at offset"),
         ("truncate", "exits", "pass", "n2 stayed down, which is allowed: fatal: the log cannot be trusted"),
-        ("truncate", "ignores", LOSS, "n2's file log is truncated to"),
         ("remove", "ignores", LOSS, "n2's file log is removed"),
-        ("flip", "exits", "pass", "n2 stayed down"),
-        ("remove", "exits", "pass", "n2 stayed down"),
-        ("flip", "hangs", "pass", "n2 stayed down"),
         ("flip", "refuses", "pass", "n2 did not serve every final read"),
         ("flip", "spreads", "fail: progress: n1, n3 remained unavailable", ""),
     ],
@@ -196,11 +179,7 @@ def test_a_minority_may_be_damaged_again_and_again():
     "fault",
     [
         'kind = "disk", mode = "fsync-error", duration = "1500ms"',
-        'kind = "disk", mode = "full", duration = "1500ms"',
-        *(
-            f'kind = "crash", disk = "{how}", file = "*.wal", restart_after = "200ms"'
-            for how in ("truncate", "flip", "remove")
-        ),
+        'kind = "crash", disk = "flip", file = "*.wal", restart_after = "200ms"',
     ],
 )
 def test_etcd_survives_a_bad_disk_at_its_leader(fault):

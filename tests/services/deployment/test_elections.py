@@ -39,8 +39,8 @@ http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
 """A correct election in which each successor waits for 2 s."""
 
 
-def plan(*overrides, name="election"):
-    return load_plan(EXAMPLE / f"{name}.toml", seed=1, overrides=overrides, simulate=False)
+def plan(*overrides):
+    return load_plan(EXAMPLE / "election.toml", seed=1, overrides=overrides, simulate=False)
 
 
 @pytest.fixture
@@ -90,10 +90,9 @@ def test_only_a_stepwise_run_can_wait_for_a_failover():
 
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize("end", ['restart_after = "100ms"', 'until = "failover"'])
-def test_a_slow_election_is_awaited_and_measured(run_lock_holders, end):
-    crash = f'faults=[{{ kind = "crash", target = "leader", at = "100ms", {end} }}]'
-    result = run_lock_holders(crash, "duration=1500ms", f"wait_for_recovery={json.dumps('until' in end)}")
+def test_a_slow_election_is_awaited_and_measured(run_lock_holders):
+    crash = 'faults=[{ kind = "crash", target = "leader", at = "100ms", until = "failover" }]'
+    result = run_lock_holders(crash, "duration=1500ms", "wait_for_recovery=true")
     assert {check.result for check in result.verdict.checks.values()} == {"pass"}
     failover = result.metrics.find("failover-time")
     assert failover.value >= 2
@@ -138,10 +137,6 @@ def test_a_request_that_every_node_answers_alike_gets_no_verdict(run_lock_holder
 
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize(
-    ("name", "promise", "failed"),
-    [("election", "[]", ["leader-steps-down"]), ("election", "stale-leader", []), ("check-quorum", "[]", [])],
-)
-def test_an_isolated_leader_must_step_down(tmp_path, name, promise, failed):
-    verdict = run_one(plan(f"expect.promise={promise}", name=name), tmp_path, simulate=False).verdict
-    assert [name for name, check in verdict.checks.items() if check.result != "pass"] == failed
+def test_an_isolated_leader_may_lead_on_if_the_file_promises_no_more(tmp_path):
+    verdict = run_one(plan("expect.promise=stale-leader"), tmp_path, simulate=False).verdict
+    assert [name for name, check in verdict.checks.items() if check.result != "pass"] == []

@@ -67,15 +67,10 @@ def run_example(tmp_path, monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
-@pytest.mark.rows(ci=1)
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("name", "valid", "size"), [("kvd", "fail", "short"), ("kvd", "fail", "long"), ("majority", "pass", "long")]
-)
-def test_only_majority_writes_survive_a_partition(run_example, name, valid, size):
-    overrides = SHORT_RUN_OVERRIDES if size == "short" else ()
-    verdict = run_example(f"kvd/{name}.toml", *overrides).verdict
-    assert verdict.checks["linearizable"].result == valid
+def test_a_partition_loses_writes_that_no_majority_has(run_example):
+    verdict = run_example("kvd/kvd.toml", *SHORT_RUN_OVERRIDES).verdict
+    assert verdict.checks["linearizable"].result == "fail"
 
 
 def test_the_example_store_goes_on_after_a_torn_append(tmp_path):
@@ -210,16 +205,8 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
             'Did you mean extract = "items.0.data"',
             id="wrong-field",
         ),
-        pytest.param(
-            'read={ get = "/{key}", extract = "items.0.date", missing = "absent" }',
-            '"version": 1.*Did you mean extract = "items.0.data"',
-            id="misspelt-field",
-        ),
         pytest.param('read={ get = "/{key}", extract = "items.0.data" }', 'set missing = "absent"', id="no-missing"),
         pytest.param('cas={ get = "/{key}/{from}/{to}" }', "Say which body means success", id="no-success"),
-        pytest.param(
-            'cas={ get = "/{key}/{from}/{to}", success.dome = true }', "Correct `success`", id="misspelt-success"
-        ),
     ],
 )
 def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, operation, message):

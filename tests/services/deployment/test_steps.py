@@ -79,7 +79,6 @@ def run_with_power_cuts(bug, *overrides):
     "bug",
     [
         pytest.param("answers-before-others", marks=pytest.mark.thorough),
-        pytest.param("answers-before-sync", marks=pytest.mark.conformance),
         pytest.param("shows-before-sync", marks=pytest.mark.conformance),
     ],
 )
@@ -141,13 +140,11 @@ def test_a_write_that_is_acknowledged_before_its_copy_is_missed(bug, result):
 
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize("bug", ["counts-who-it-hears", "none"])
-def test_a_cut_link_lasts_until_one_of_two_leaders_steps_down(bug):
-    finished = run_steps(ELECTION, bug, ["cut-leader-link-1", "cut-leader-link-2"], "recovery_timeout=6s")
-    assert fails_given_time("leader-steps-down", finished.recording) == (bug != "none")
-    if bug == "none":
-        cuts = [fault.row.targets for fault in Phases.of(finished.recording).faults]
-        assert cuts == [["n1", "n2"], ["n1", "n3"]] or skip_at_end(finished.verdict.disturbance)
+def test_each_link_of_the_leader_is_cut_in_turn():
+    finished = run_steps(ELECTION, "none", ["cut-leader-link-1", "cut-leader-link-2"], "recovery_timeout=6s")
+    assert not fails_given_time("leader-steps-down", finished.recording)
+    cuts = [fault.row.targets for fault in Phases.of(finished.recording).faults]
+    assert cuts == [["n1", "n2"], ["n1", "n3"]] or skip_at_end(finished.verdict.disturbance)
 
 
 @pytest.mark.conformance

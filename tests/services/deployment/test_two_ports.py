@@ -51,9 +51,8 @@ def reports(stored):
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.parametrize("kind", [ISOLATE, 'kind = "delay"', 'kind = "reset"'])
-def test_heartbeats_pass_while_replication_is_cut(kind):
-    stored = run(f"{kind}, port = 7001")
+def test_heartbeats_pass_while_replication_is_cut():
+    stored = run(f"{ISOLATE}, port = 7001")
     applied, healed = stored.recording.faults[:2]
     lines = [line for line in read_node_logs(stored) if applied.time + FAULT_ONSET_NS < line.time < healed.time]
     if ends_as(stored.verdict, "pass"):

@@ -5,11 +5,9 @@ Its arguments are LISTEN NODE_NUMBER MEMBERS DATA_FOLDER BUG.
 A request is a path, such as /write/KEY/VALUE. The other nodes forward it to the first, which serves them only while
 they keep a session open. BUG plants one of these:
 
-    no-mutex       Concurrent requests race.
     early-answer   A change is acknowledged before it is on disk.
     forgets-owner  A restart frees the lock.
     retries        A node forwards a request again after an error, so it may take effect twice.
-    breaker        After one error, a node never forwards again.
     no-keep-alive  A node does not notice that the first one has forgotten its session.
 """
 
@@ -19,14 +17,13 @@ import socket
 import sys
 import threading
 import time
-from contextlib import closing, nullcontext, suppress
+from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import NamedTuple
 
 LISTEN, NODE_NUMBER, MEMBERS, DATA_FOLDER, BUG = sys.argv[1:]
-RACE_WINDOW_S = 0.001
 LATE_SYNC_S = 0.05
 LOG_FILE = Path(DATA_FOLDER, "log")
 
@@ -53,7 +50,6 @@ def recover_state():
 
 state = recover_state()
 mutex = threading.Lock()
-breaker = threading.Event()
 sessions = []
 
 
@@ -92,31 +88,24 @@ def decide(words):
 
 def serve_locally(path):
     """Serve a request on the first node. Return the status and the answer."""
-    with nullcontext() if BUG == "no-mutex" else mutex:
+    with mutex:
         status, answer, changes = decide(path.split("/")[1:])
         if changes and BUG == "early-answer":
             threading.Timer(LATE_SYNC_S, write_to_log, [changes]).start()
         elif changes:
             write_to_log(changes)
-            time.sleep(RACE_WINDOW_S)
         state.update(changes or {})
     return status, answer
 
 
 def forward(path):
     """Pass a request to the first node. Return its status and answer, or 504 if it is unreachable."""
-    if breaker.is_set():
-        return 504, None
     attempts = 2 if BUG == "retries" else 1
     for _ in range(attempts):
-        try:
-            with closing(HTTPConnection(MEMBERS.split(",")[0], timeout=5)) as connection:
-                connection.request("POST", path, headers={"Node": NODE_NUMBER})
-                response = connection.getresponse()
-                return response.status, json.load(response)
-        except (OSError, HTTPException):
-            if BUG == "breaker":
-                breaker.set()
+        with suppress(OSError, HTTPException), closing(HTTPConnection(MEMBERS.split(",")[0], timeout=5)) as connection:
+            connection.request("POST", path, headers={"Node": NODE_NUMBER})
+            response = connection.getresponse()
+            return response.status, json.load(response)
     return 504, None
 
 

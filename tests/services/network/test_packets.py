@@ -223,7 +223,7 @@ def test_a_packet_does_not_wait_for_an_earlier_one_with_a_longer_delay():
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("host", ["239.1.2.3", "255.255.255.255", "198.18.255.255"])
+@pytest.mark.parametrize("host", ["239.1.2.3", "255.255.255.255"])
 @pytest.mark.usefixtures("mark")
 def test_multicast_and_broadcast_arrive_but_cross_no_partition(host):
     with (

@@ -40,11 +40,10 @@ def run(folder, way, *overrides):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("way", ["listen", pytest.param("self", marks=pytest.mark.conformance)])
-def test_nodes_that_need_udp_to_start_get_packets(tmp_path, way):
+def test_nodes_that_need_udp_to_start_get_packets(tmp_path):
     if refused := why_namespaces_are_forbidden():
         pytest.skip(refused)
-    mechanism, (notice,) = run(tmp_path, way)
+    mechanism, (notice,) = run(tmp_path, "self")
     assert mechanism == "packets"
     assert 'network = "packets"' in notice
 

@@ -1,9 +1,7 @@
 """A small API with a sign-up and a login, for test_application.py. Its only argument is its port.
 
-It keeps keys in Redis, and payments in a file. The environment variable BUG plants one of these:
-
-    stale   Each replica answers reads from a cache of its own writes.
-    twice   Each payment is recorded twice.
+It keeps keys in Redis, and payments in a file. With BUG=stale, each replica answers reads from a cache of its own
+writes.
 """
 
 import json
@@ -35,7 +33,7 @@ def handle(path, token):
             return 401, None
         case ["pay", key]:
             with PAYMENTS_FILE.open("a") as file:
-                file.write(f"{key}\n" * (2 if BUG == "twice" else 1))
+                file.write(f"{key}\n")
         case ["paid"]:
             return 200, PAYMENTS_FILE.read_text().split()
         case ["keys", key, value]:

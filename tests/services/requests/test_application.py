@@ -265,8 +265,6 @@ def test_a_write_with_the_name_of_a_read_is_indeterminate_after_a_server_error(r
     ("experiment", "bug", "expected"),
     [
         pytest.param(PAYMENT_API, "none", "pass", id="payments"),
-        pytest.param(PAYMENT_API, "twice", "fail", id="payments-twice"),
-        pytest.param(CACHE_API, "none", "pass", id="cache"),
         pytest.param(CACHE_API, "stale", "fail", id="cache-stale"),
     ],
 )
@@ -312,21 +310,16 @@ def test_the_lost_orders_are_counted(run, tmp_path):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("wait_for_recovery", ["true", "false"])
-def test_a_worker_that_only_our_restart_repairs_is_stuck(run, wait_for_recovery):
-    later_crash = (
-        '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }' if wait_for_recovery == "true" else ""
-    )
+def test_a_worker_that_only_our_restart_repairs_is_stuck(run):
+    later_crash = '{ kind = "crash", target = "worker", at = "2.5s", duration = "0.1s" }'
     faults = f"faults=[{LOST_REQUESTS}, {later_crash}]"
 
-    result = run(
-        SHOP, "system.environment.BUG=stuck", faults, f"wait_for_recovery={wait_for_recovery}", "recovery_timeout=10s"
-    )
+    result = run(SHOP, "system.environment.BUG=stuck", faults, "wait_for_recovery=true", "recovery_timeout=10s")
 
     assert "stuck until restarted" in result.verdict.checks["progress"].why
     assert fails_given_time("progress", result.recording)
     assert {row.kind for row in result.recording.faults} == {"reset"}
-    assert ("did not recover" in "".join(untested_notes(result.recording))) == bool(later_crash)
+    assert "did not recover" in "".join(untested_notes(result.recording))
 
 
 @pytest.mark.conformance
@@ -409,7 +402,7 @@ def test_a_class_of_the_user_serves_an_application_and_answers_its_queries(run, 
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     ("network", "replicas", "bug", "expected"),
-    [("streams", 3, "none", "pass"), ("packets", 1, "none", "pass"), ("packets", 1, "swallows", "fail")],
+    [("streams", 3, "none", "pass"), ("packets", 1, "swallows", "fail")],
 )
 def test_an_application_uses_etcd_over_either_network(run, network, replicas, bug, expected):
     if refused := why_namespaces_are_forbidden():
@@ -420,11 +413,10 @@ def test_an_application_uses_etcd_over_either_network(run, network, replicas, bu
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("network", ["streams", "packets"])
-def test_an_unused_server_prevents_a_pass(run, network):
+def test_an_unused_server_prevents_a_pass(run):
     if refused := why_namespaces_are_forbidden():
         pytest.skip(refused)
-    unused_server = f'system.services.cache={{ kind = "redis", network = "{network}" }}'
+    unused_server = 'system.services.cache={ kind = "redis", network = "packets" }'
     verdict = run(ETCD_API, unused_server, servers=["etcd", "redis"]).verdict
     assert verdict.verdict == "unknown"
     assert "No program connected to cache" in verdict.why
@@ -459,7 +451,7 @@ def test_a_rabbitmq_consumer_loses_payments_only_if_it_acknowledges_first(run, b
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("name", "expected"),
-    [("shop/outbox", "pass"), ("shop/dual-write", "fail"), ("celery/early-ack", "fail"), ("celery/late-ack", "pass")],
+    [("shop/dual-write", "fail"), ("celery/early-ack", "fail"), ("celery/late-ack", "pass")],
 )
 def test_an_example_is_as_expected(run, name, expected):
     if name.startswith("celery"):
@@ -469,12 +461,3 @@ def test_an_example_is_as_expected(run, name, expected):
     effects = verdict.checks["effects"]
     assert effects.result == expected or (effects.is_suspected and skip_at_end(verdict.disturbance)), verdict.why
     assert ends_as(verdict, expected), verdict.why
-
-
-@pytest.mark.conformance
-@pytest.mark.timeout(600)
-def test_the_default_faults_find_a_consumer_that_is_not_idempotent(run):
-    result = run(
-        EXAMPLES / "shop/outbox.toml", "system.environment.BUG=not-idempotent", servers=["postgresql", "redis"]
-    )
-    assert '"payment" happened more than once' in result.verdict.why

@@ -68,7 +68,7 @@ def run(tmp_path):
     return run_shop
 
 
-def test_a_iteration_that_fails_early_counts_with_all_its_requests(run):
+def test_an_iteration_that_fails_early_counts_with_all_its_requests(run):
     finished = run('workload.timeout="1s"', "workload.rate=2")
     assert finished.verdict.verdict == "pass", finished.verdict.why
     calls = workload_calls(finished.recording)

@@ -68,17 +68,22 @@ def run_file(tmp_path, monkeypatch):
     assert wait_for_leftovers(mark) == []
 
 
-SYSTEM_EXPERIMENTS = [name for name in library.experiment_names() if name.partition("/")[0] in SYSTEMS]
+def first_experiment_of(system):
+    return next(name for name in library.experiment_names() if name.startswith(f"{system}/"))
+
+
+SYSTEMS_WITH_EXPERIMENTS = sorted({name.partition("/")[0] for name in library.experiment_names()}.intersection(SYSTEMS))
 
 
 @pytest.mark.conformance
 @pytest.mark.processes
-@pytest.mark.parametrize("name", SYSTEM_EXPERIMENTS)
-def test_a_real_system_ends_as_published(run_file, name):
-    run = run_file(library.find_experiment(name))
+@pytest.mark.parametrize("system", SYSTEMS_WITH_EXPERIMENTS)
+def test_a_real_system_ends_as_published(run_file, system):
+    """One experiment reaches the code of a system. scripts/write_findings.py reproduces every published finding."""
+    run = run_file(library.find_experiment(first_experiment_of(system)))
     assert run.as_expected, run.why
     report = CliRunner().invoke(app, ["report", str(run.finished.folder)]).stdout
-    assert f"{name.partition('/')[0]} {run.finished.plan.subject.system_class.version()}" in report
+    assert f"{system} {run.finished.plan.subject.system_class.version()}" in report
 
 
 @pytest.mark.processes

@@ -53,7 +53,7 @@ when = { from = "api", to = "store", message = "%s" }
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     ("habit", "message", "verdict"),
-    [("bug", "SET seen:*", "fail"), ("plain", "SET seen:*", "pass"), ("slow", "INCRBY calls:*", "pass")],
+    [("bug", "SET seen:*", "fail"), ("plain", "SET seen:*", "pass")],
 )
 def test_an_assertion_after_a_retry_blames_only_what_the_fault_has_caused(habit, message, verdict):
     require("redis")

@@ -28,11 +28,7 @@ def connect():
 
 
 def claim(db):
-    if os.environ["CLAIM"] == "statement":
-        return db.execute(f"{CLAIM} WHERE name = ({DUE}) RETURNING name, tries").fetchone()
-    with db.transaction():
-        job = db.execute(DUE).fetchone()
-        return job and db.execute(f"{CLAIM} WHERE name = %s RETURNING name, tries", job).fetchone()
+    return db.execute(f"{CLAIM} WHERE name = ({DUE}) RETURNING name, tries").fetchone()
 
 
 def work(db, name, tries):

@@ -13,16 +13,11 @@ locks = redis.Redis.from_url(os.environ["LOCKS_URL"])
 
 
 @contextmanager
-def setnx(_db, seconds=11):
-    """It lasts longer than a client usually waits."""
+def endless(_db):
     assert locks.setnx("lock", 1)
-    locks.expire("lock", seconds)
+    locks.expire("lock", 600)
     yield locks.incr("fence")
     locks.delete("lock")
-
-
-def endless(db):
-    return setnx(db, seconds=600)
 
 
 @contextmanager

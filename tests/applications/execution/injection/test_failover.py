@@ -40,12 +40,6 @@ def rewrite(old, new):
 OVERTAKEN = failover("pause", "BEGIN", against="another-user")
 
 
-def test_a_stale_leader_is_found_although_the_server_ends_idle_transactions():
-    rewrite("autocommit=True", "autocommit=True, options='-c idle_in_transaction_session_timeout=2s'")
-    assert "invoices gained 3" in run_trial("stale-leader", OVERTAKEN, ExitCode.REGRESSED)
-    run_trial("fixed", OVERTAKEN, ExitCode.PASSED)
-
-
 def test_a_stale_leader_that_only_overwrites_newer_data_is_found():
     rewrite("invoices (key text, token int)", "totals (id int PRIMARY KEY, sum int); INSERT INTO totals VALUES (1, 0)")
     rewrite(
@@ -64,9 +58,8 @@ def test_a_standby_that_takes_an_error_for_a_free_lease_is_found_and_its_fix_pas
     run_trial("fixed", failover("isolation", standby=True), ExitCode.PASSED)
 
 
-@pytest.mark.parametrize("by", ["isolation", "crash"])
-def test_the_token_of_a_new_leader_is_no_finding(by):
-    run_trial("fixed", failover(by), ExitCode.PASSED)
+def test_the_token_of_a_new_leader_is_no_finding():
+    run_trial("fixed", failover("crash"), ExitCode.PASSED)
 
 
 def test_a_lease_that_is_not_outlasted_is_named_with_its_length():

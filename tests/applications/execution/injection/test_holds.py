@@ -18,28 +18,23 @@ LATE_CONFIRM = hold("POST /orders", "orders", "wallet", "POST /confirm", until="
 LATE_COMMIT = hold("POST /events/*", "api", "db", "COMMIT (INSERT events)", until="poll", against="another-user")
 LATE_DEBIT = hold("POST /topups", "bank", "db", "UPDATE accounts", until="timer")
 
-DAMAGE = {"empty-rollback": ".available", "hanging-try": 'stays "tried"', "double-confirm": "wallet.frozen"}
 
-
-@pytest.mark.parametrize("bug", DAMAGE)
-def test_a_mistake_of_tcc_is_found(bug):
+def test_a_confirm_that_counts_twice_is_found_and_its_fix_passes():
     copy_example("tcc")
-    fault = LATE_CONFIRM if bug == "double-confirm" else LATE_TRY
-    assert DAMAGE[bug] in run_trial(bug, fault, ExitCode.REGRESSED)
+    assert "wallet.frozen" in run_trial("double-confirm", LATE_CONFIRM, ExitCode.REGRESSED)
+    run_trial("fixed", LATE_CONFIRM, ExitCode.PASSED)
 
 
-@pytest.mark.parametrize("fault", [LATE_TRY, LATE_CONFIRM], ids=["try", "confirm"])
-def test_the_fix_of_tcc_passes_a_late_call(fault):
+def test_an_empty_rollback_is_found_and_its_fix_passes():
     copy_example("tcc")
-    run_trial("fixed", fault, ExitCode.PASSED)
+    assert ".available" in run_trial("empty-rollback", LATE_TRY, ExitCode.REGRESSED)
+    run_trial("fixed", LATE_TRY, ExitCode.PASSED)
 
 
 TRY = 'call_participants("try", order, customer)'
 OTHER_WAYS = {
     "only recovery cancels": ('return finish(order, "cancelling")', "return 503"),
-    "recovery comes before the timeout": ("timeout=2", "timeout=9"),
     "a retry comes first": (TRY, f"try: {TRY}\n        except OSError: {TRY}"),
-    "a single thread": ("ThreadingHTTPServer", "HTTPServer"),
 }
 
 
@@ -49,7 +44,7 @@ def test_a_try_comes_after_its_cancel_however_the_services_are_written(old, new)
     source = Path("tcc.py").read_text().replace("'3 seconds'", "'6 seconds'")
     assert old in source
     Path("tcc.py").write_text(source.replace(old, new))
-    assert DAMAGE["hanging-try"] in run_trial("hanging-try", LATE_TRY, ExitCode.REGRESSED)
+    assert 'stays "tried"' in run_trial("hanging-try", LATE_TRY, ExitCode.REGRESSED)
 
 
 def test_a_write_after_its_lock_has_expired_is_found_and_a_fencing_token_passes():
@@ -58,24 +53,13 @@ def test_a_write_after_its_lock_has_expired_is_found_and_a_fencing_token_passes(
     run_trial("fixed", LATE_WRITE | {"when": LATE_WRITE["when"] | {"nth": 2}}, ExitCode.PASSED)
 
 
-def test_a_fencing_token_that_another_program_keeps_passes():
-    copy_example("lock")
-    shutil.copy(Path(__file__).with_name("planted_storage.py"), ".")
-    program = '{ start = ["python3", "planted_storage.py", "{port:8080}"%s], ready = "http://{listen:8080}/"%s }'
-    api, storage = program % (', "http://{storage:8080}"', ", entry = true"), program % ("", "")
-    fault = LATE_WRITE | {"when": {"from": "api", "to": "storage", "message": "POST /write"}}
-    settings = f"system.services.api={api}", f"system.services.storage={storage}"
-    assert "accounts.balance" in run_trial("expired-lock", fault, ExitCode.REGRESSED, *settings)
-    run_trial("fixed", fault, ExitCode.PASSED, *settings)
-
-
 def plant_lock(kind):
     copy_example("lock")
     shutil.copy(Path(__file__).with_name("planted_locks.py"), "bank.py")
     return f"system.environment.LOCK={kind}"
 
 
-@pytest.mark.parametrize("kind", ["setnx", "extended", "row"])
+@pytest.mark.parametrize("kind", ["extended", "row"])
 def test_each_kind_of_lock_is_outlasted(kind):
     setting = plant_lock(kind)
     assert "its lock expired: accounts.balance" in run_trial("expired-lock", LATE_WRITE, ExitCode.REGRESSED, setting)
@@ -173,17 +157,15 @@ def plant_jobs(more_toml=""):
     Path("jobs.toml").write_text(JOBS + more_toml)
 
 
-@pytest.mark.parametrize(("claim", "label"), [("statement", "UPDATE jobs"), ("transaction", "COMMIT (UPDATE jobs)")])
-def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_passes(claim, label):
+def test_a_thread_that_works_on_without_its_lease_is_found_and_a_fenced_one_passes():
     plant_jobs()
-    fault = hold("POST /jobs/*", "db", "worker", f"answer to {label}", until="timer")
-    bug, twin = (f'system.environment={{ CLAIM = "{claim}", BUG = "{value}" }}' for value in "10")
-    assert "totals.amount rose by 10" in run_trial("jobs", fault, ExitCode.REGRESSED, bug)
-    run_trial("jobs", fault, ExitCode.PASSED, twin)
+    fault = hold("POST /jobs/*", "db", "worker", "answer to UPDATE jobs", until="timer")
+    assert "totals.amount rose by 10" in run_trial("jobs", fault, ExitCode.REGRESSED, 'system.environment.BUG="1"')
+    run_trial("jobs", fault, ExitCode.PASSED, 'system.environment.BUG="0"')
 
 
 def test_the_name_and_the_heartbeat_of_a_restarted_worker_are_neither_harm_nor_a_job():
-    plant_jobs('[system.environment]\nCLAIM = "statement"\nBUG = "0"\n')
+    plant_jobs('[system.environment]\nBUG = "0"\n')
     process = run_chaosctl("explore", "jobs.toml", "--workers", "2")
     assert process.returncode == ExitCode.PASSED, process.stdout + process.stderr
     assert "What the idle application changes too: workers" in process.stdout
@@ -192,15 +174,13 @@ def test_the_name_and_the_heartbeat_of_a_restarted_worker_are_neither_harm_nor_a
 NOTICES = """
 notices = { start = ["python3", "jobs.py", "notices", "{db:5432}", "{port:80}"], ready = "http://{listen:80}/" }
 [system.environment]
-CLAIM = "statement"
 BUG = "0"
 NOTICES = "{notices:80}"
 """
 
 
-@pytest.mark.parametrize("message", [("worker", "notices", "POST /jobs/*"), ("notices", "db", "INSERT notices")])
-def test_a_race_that_outlasts_a_timeout_does_not_fail_for_the_count_of_tries(message):
+def test_a_race_that_outlasts_a_timeout_does_not_fail_for_the_count_of_tries():
     plant_jobs(NOTICES)
-    race = hold("POST /jobs/*", *message, against="itself")
+    race = hold("POST /jobs/*", "worker", "notices", "POST /jobs/*", against="itself")
     settings = "expect.ignore=[]", "expect.deadline=20s", "system.services.api.entry=true"
     assert 'ignore = ["jobs.tries"]' in run_trial("jobs", race, ExitCode.UNKNOWN, *settings)

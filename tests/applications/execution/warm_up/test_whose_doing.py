@@ -77,10 +77,9 @@ def test_a_silenced_replica_is_restarted_before_the_next_trial():
     assert any(first.time <= event.time < second.time for event in events_of(recording, ProgramsRestarted))
 
 
-@pytest.mark.parametrize("status", ["429", "503"])
-def test_the_usual_status_of_a_request_is_no_outage(status):
-    (ended,) = events_of(run(status, [RESET]), TrialEnded)
-    assert [(answer.status, answer.is_error) for answer in ended.trial.answers] == [(status, False)]
+def test_the_usual_status_of_a_request_is_no_outage():
+    (ended,) = events_of(run("503", [RESET]), TrialEnded)
+    assert [(answer.status, answer.is_error) for answer in ended.trial.answers] == [("503", False)]
 
 
 def test_a_scenario_that_we_keep_waiting_is_not_blamed():
