@@ -51,11 +51,11 @@ def main() -> None:
 
 def all_steps() -> Steps:
     steps = _soak_steps()
-    steps["planted-bugs/explore"] = "-m tests.mutants.first_violation --check --seeds 1000 --seconds 20".split()
+    steps["planted-bugs/explore"] = ["-m", "tests.mutants.first_violation", "--check", "--seeds=1000", "--seconds=20"]
     steps["planted-bugs/verify"] = ["-m", "tests.mutants.counterexamples"]
     # These two list the mutants that survive, for a person to read. They fail only if they cannot count.
     steps["mutation/patterns"] = ["-m", "tests.mutants.mutation"]
-    steps["mutation/core"] = ["-m", "tests.mutants.core", "--count", "50", "tests"]
+    steps["mutation/core"] = ["-m", "tests.mutants.core", "--count=50", "tests"]
     steps["databases"] = ["-m", "tests.services.backends.databases"]
     for name in write_findings.FINDINGS:
         steps[f"findings/{name}"] = ["scripts/write_findings.py", name]

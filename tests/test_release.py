@@ -2,14 +2,14 @@
 
 import re
 import subprocess
+import sys
 import tomllib
 from itertools import chain
 from pathlib import Path
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
-
-from tests.release_check import all_steps
 
 ROOT = Path(__file__).parents[1]
 LOCK = ROOT / "requirements-dev.txt"
@@ -36,8 +36,10 @@ def test_workflows_call_targets_of_the_makefile():
     assert {"test", "conformance", "release-check", "site"} <= set(called) <= TARGETS
 
 
+@pytest.mark.thorough
 def test_the_workflow_of_a_release_runs_every_step_of_its_check():
-    assert set(re.findall(r"- ONLY=(\S+)", WORKFLOWS)) == {name.partition("/")[0] for name in all_steps()}
+    steps = subprocess.check_output([sys.executable, "-m", "tests.release_check", "--list"], cwd=ROOT, text=True)
+    assert set(re.findall(r"- ONLY=(\S+)", WORKFLOWS)) == set(re.findall(r"^[a-z-]+", steps, re.MULTILINE))
 
 
 def test_make_help_lists_every_target_and_contributing_names_each_once():

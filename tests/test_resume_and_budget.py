@@ -16,6 +16,7 @@ NUMBERS = """
 import pytest
 from pathlib import Path
 
+@pytest.mark.conformance
 @pytest.mark.parametrize("number", range(12))
 def test_it(number):
     assert number != 5 or Path("mended").exists()

@@ -126,10 +126,9 @@ def _follow_readme(place: Place) -> str:
 
 
 def _records_the_same_bytes(python: Path) -> bool:
-    test = (
-        "tests/runner/runtimes/test_simulation_reproducible.py::test_another_version_of_python_records_the_same_bytes"
-    )
-    variables = os.environ | {"CHAOSCTL_PYTHON": str(python), "CHAOSCTL_PASSED": ""}  # Each Python repeats the test.
+    file = "tests/runner/runtimes/test_simulation_reproducible.py"
+    test = f"{file}::test_another_version_of_python_records_the_same_bytes"
+    variables = os.environ | {"CHAOSCTL_PYTHON": str(python)}
     return subprocess.call([sys.executable, "-m", "pytest", "-q", test], cwd=ROOT, env=variables) == 0
 
 
