@@ -1,4 +1,4 @@
-"""A report leads with the worst harm, blames a fault that came before it, and advises only a promise that would help.
+"""A report leads with the worst harm, blames a fault that came before it, and names no promise for a lost write.
 
 Each test builds the recording of a service by hand, with times in milliseconds, and lets chaosctl judge it.
 """
@@ -33,10 +33,8 @@ def service(workload="key-value", **info):
 
 @pytest.fixture
 def judged(store):
-    def judge_and_store(builder, *more_checks, is_default_plan=True):
+    def judge_and_store(builder, *more_checks):
         recording = builder.recording
-        for row in recording.faults:
-            row.fault = row.fault.model_copy(update={"adaptive": is_default_plan})
         recording.faults.sort(key=lambda row: row.time)
         checks = [*promised_checks(recording.info.workload, recording.info.contract.promises), *more_checks]
         checks.append("durability")
@@ -65,7 +63,6 @@ def reasons(run):
 WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
 LOST_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1; 1400 n1 r2; 2500 n1 r1; 5000 n1 r1; end n1 r1; end n2 r1"
 ONLY_STALE = f"{WRITTEN}; 1300 n2 r1; 2500 n2 r2; end n1 r2; end n2 r2"
-ROLLED_BACK = f"{WRITTEN}; 1300 n1 r2; 2500 n1 r1; 2600 n1 w3; end n1 r3; end n2 r3"
 LOST_IN_CRASH = f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; end n1 r1; end n2 r1"
 
 
@@ -127,39 +124,43 @@ def test_a_message_that_came_twice_is_the_first_answer(judged):
         builder.call(at_ms, 5, f="dequeue", value=value)
     summary = summary_of(judged(builder))
     assert summary.consistency.value.startswith("1 message delivered more than once")
-    assert 'promise = "at-least-once"' in summary.reasons[-1]
+    assert "set a promise in [expect]: at-least-once, " in summary.reasons[-1]
 
 
 @pytest.mark.parametrize(
-    ("operations", "crash_keys", "promise"),
+    ("info", "promises"),
     [
-        (ONLY_STALE, {}, "eventual"),
-        (LOST_IN_PARTITION, {}, None),
-        (ROLLED_BACK, {}, None),  # A later write hides the loss from the final reads.
-        (f"{WRITTEN}; 1300 n2 r7; end n1 r2; end n2 r2", {}, None),  # No promise allows an invented value.
-        (f"{WRITTEN}; 1300 n2 r; end n1 r; end n2 r", {}, "cache"),
-        (LOST_IN_CRASH, {}, "no-durability"),
-        (LOST_IN_CRASH, {"disk": "lose-unsynced"}, "no-fsync"),
-        (LOST_IN_CRASH.replace("2500 n2 r2", "1300 n2 r1; 2500 n2 r2"), {}, None),  # The partition did harm too.
+        ({}, "eventual, cache, no-fsync, no-power-safety, saves-at-stop, no-durability"),
+        (
+            {"promises": ("no-fsync", "no-power-safety"), "leader_event": "became_leader"},
+            "eventual, cache, saves-at-stop, no-durability, stale-leader, no-failover",
+        ),
     ],
+    ids=["no leader", "a leader and two promises"],
 )
-def test_a_promise_is_advised_only_if_it_would_make_the_run_right(judged, operations, crash_keys, promise):
-    run = judged(with_faults(history(service(), operations), **crash_keys))
+def test_a_failure_names_the_promises_that_the_file_may_still_set(judged, info, promises):
+    run = judged(with_faults(history(service(**info), ONLY_STALE)))
+    assert summary_of(run).reasons[-1] == f"If this is by design, set a promise in [expect]: {promises}."
+
+
+@pytest.mark.parametrize(
+    "operations",
+    [LOST_IN_PARTITION, LOST_IN_CRASH, "100 n1 w1; 200 n1 w2; end n1 r2; end n2 r1"],
+    ids=["in a partition", "in a crash", "only the leader has it"],
+)
+def test_no_promise_is_named_for_a_lost_write(judged, operations):
+    builder = service(leader_event="became_leader").event(1, "n1", "became_leader", term=1)
+    run = judged(with_faults(history(builder, operations)))
     assert run.verdict.verdict == "fail"
-    assert reasons(run).count("write promise = ") == bool(promise)
-    assert not promise or f'promise = "{promise}" in [expect].' in reasons(run)
+    assert "promise" not in reasons(run)
 
 
-@pytest.mark.parametrize(("kept", "promise"), [(3, "saves-at-stop"), (1, "no-durability")])
-def test_saving_at_a_stop_is_advised_only_if_a_graceful_shutdown_has_kept_the_data(judged, kept, promise):
-    builder = history(service(), f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; end n1 r1; end n2 r1")
-    builder.call(50, 5, f="write", value=[1, 1]).call(7000, 5, f="write", value=[1, 3]).call(9000, 5, value=[1, kept])
-    for number, node in enumerate(NODES):
-        builder.call(FINAL_MS + 1000 + 10 * number, 5, node=node, value=[1, kept], final=True)
-    for name, at_ms, keys in (("crash-all", 4000, {}), ("stop-all", 8000, {"signal": "TERM"})):
-        builder.fault(at_ms, at_ms + 200, name=name, targets=list(NODES), keys=keys)
-        builder.event(at_ms + 2000, "runner", "step_ended", "runner", fault=name, has_recovered=True)
-    assert f'promise = "{promise}"' in reasons(judged(builder))
+@pytest.mark.parametrize(("counted_as", "is_named"), [(["lost-writes"], False), ([], True)])
+def test_no_promise_is_named_for_a_loss_that_only_a_check_has_seen(store, counted_as, is_named):
+    damage = {"amount": 1, "unit": "message", "effect": "gone", "counted_as": counted_as}
+    check = {"result": "fail", "why": "So.", "damage": [damage]}
+    verdict = {"verdict": "fail", "as_expected": False, "checks": {"total-queue": check}}
+    assert ("promise" in reasons(store(service("queue"), verdict))) == is_named
 
 
 @pytest.mark.parametrize(
@@ -174,7 +175,7 @@ def test_saving_at_a_stop_is_advised_only_if_a_graceful_shutdown_has_kept_the_da
 )
 def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, promise, crash_keys, is_allowed):
     builder = with_faults(history(service(promises=(promise,)), operations), **crash_keys)
-    result = judged(builder, is_default_plan=False).verdict
+    result = judged(builder).verdict
     assert (list(result.waived) if is_allowed else result.violated) == ["linearizable", "durability"]
 
 
@@ -188,42 +189,32 @@ def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, pro
 )
 def test_an_allowed_loss_excuses_no_other_anomaly_of_its_key(judged, operations):
     builder = with_faults(history(service(promises=("no-durability",)), operations))
-    assert judged(builder, is_default_plan=False).verdict.violated == ["linearizable"]
+    assert judged(builder).verdict.violated == ["linearizable"]
 
 
 @pytest.mark.parametrize(
-    ("changes", "held_syncs", "cause", "is_design"),
+    ("changes", "cause"),
     [
-        (["emptied", "renamed-back", "restored"], 1, "the directory was not fsynced", False),
-        (["removed", "restored"], 1, "the directory was not fsynced", False),
-        (["removed", "restored"], 0, "the directory was not fsynced", True),
-        (["restored", "emptied"], 1, "the content was not fsynced", True),
-        (["removed"], 0, "both the file and its directory", True),
+        (["emptied", "renamed-back", "restored"], "the directory was not fsynced"),
+        (["removed", "restored"], "the directory was not fsynced"),
+        (["restored", "emptied"], "the content was not fsynced"),
+        (["removed"], "both the file and its directory"),
     ],
 )
-def test_the_missing_fsync_is_named_and_that_of_a_directory_is_no_design(judged, changes, held_syncs, cause, is_design):
-    builder = history(service(), LOST_IN_CRASH)
-    builder.fault(800, 900, "disk", targets=["n1"], touched=held_syncs, keys={"mode": "slow", "sync": "1s"})
-    with_faults(builder, disk="lose-unsynced")
+def test_the_missing_fsync_is_named(judged, changes, cause):
+    builder = with_faults(history(service(), LOST_IN_CRASH), disk="lose-unsynced")
     for how in changes:
         builder.event(4300, "n1", "file_reverted", role="runner", file=how, how=how)
     text = reasons(judged(builder))
     assert cause in text
     assert text.count("The power cut") == 1
-    assert ('promise = "no-fsync"' in text) == is_design
-
-
-def test_no_promise_is_advised_against_a_fault_of_the_file(judged):
-    run = judged(with_faults(history(service(), LOST_IN_CRASH)), is_default_plan=False)
-    assert run.verdict.verdict == "fail"
-    assert "promise" not in reasons(run)
 
 
 @pytest.mark.parametrize(
     ("reads", "blame", "advice"),
     [
         ("500 n1 1; 600 n2 1; 700 n1 0; 800 n2 0", "before any fault.", ""),
-        ("500 n1 1; 600 n2 0; 2500 n1 1; 5000 n1 0", "after crash-all.", "no-durability"),  # n2 was only behind.
+        ("500 n1 1; 600 n2 0; 2500 n1 1; 5000 n1 0", "after crash-all.", ""),  # n2 was only behind.
         ("1500 n1 1; 1600 n2 0; 2500 n2 0; 5000 n2 0; 5100 n1 1", "after split.", "`settle`"),  # They have diverged.
     ],
 )
@@ -241,7 +232,7 @@ def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, a
     check = run.verdict.checks["set-full"]
     assert check.why.endswith(f"The anomaly appeared {blame}")
     assert any("was killed" in evidence.text for evidence in check.evidence) == ("crash" in blame)
-    assert [word for word in ("no-durability", "`settle`") if word in reasons(run)] == [advice] * bool(advice)
+    assert [word for word in ("promise", "`settle`") if word in reasons(run)] == [advice] * bool(advice)
 
 
 def test_the_first_screen_names_the_blamed_one_of_many_steps(judged):
@@ -288,28 +279,6 @@ def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(j
     assert "n2 exited too. The last fault was crash-10." in reasons(run)
     assert summary_of(run).fault.value.startswith("crash-10: ")
     assert "8 earlier faults" in page.render(run)
-
-
-@pytest.mark.parametrize(
-    ("kind", "row", "is_advised"),
-    [
-        (
-            "partition",
-            {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]},
-            True,
-        ),
-        ("partition", {"cuts": [["n1", "n2"], ["n2", "n1"]], "keys": {"shape": "link"}}, False),
-        ("disk", {"keys": {"mode": "slow", "sync": "1h"}}, False),
-    ],
-    ids=["isolated", "one link cut", "stalled disk"],
-)
-def test_only_an_isolated_leader_may_be_called_stale(judged, kind, row, is_advised):
-    builder = RunBuilder(pattern="", subject_kind="service", workload="none", recovery_timeout_ns=1000 * MS)
-    builder.event(0, "n1", "became_leader", term=1).fault(1000, 6000, kind, targets=["n1"], **row)
-    builder.event(1500, "n2", "became_leader", term=2).event(6100, "n1", "stepped_down", term=1)
-    run = judged(builder, "leader-steps-down")
-    assert run.verdict.checks["leader-steps-down"].result == "fail"
-    assert ("stale-leader" in reasons(run)) == is_advised
 
 
 def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):

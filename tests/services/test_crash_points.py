@@ -276,7 +276,7 @@ def test_the_default_plan_names_a_missing_fsync_of_the_directory():
     )
     assert exit_code == 1
     assert 'undid the rename of "draft" to "snapshot"' in screen
-    assert "write promise" not in screen
+    assert "set a promise" not in screen
 
 
 @pytest.mark.processes

@@ -10,20 +10,21 @@ Only a user's own program gets hints. The protocols that come with chaosctl (pat
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.facts.visibility import visibility_of
 from chaosctl.analysis.facts.visibility.accesses import kept_somewhere
+from chaosctl.analysis.verdict.gravity import Gravity, gravity_of
+from chaosctl.experiment.guarantees import PROMISES, promises_for
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import Exited
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import read_log_tail, safe_join
 from chaosctl.recording.files.node_logs import has_timed_logs
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import VerdictDocument
+from chaosctl.recording.files.verdict_document import CheckResult, VerdictDocument
+from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.summary.durability_guarantees import promise_excusing_crashes
-from chaosctl.reports.summary.guarantee_advice import promise_advice
 from chaosctl.reports.wording.formatting import format_rounded
 from chaosctl.support.units import NS_PER_S
 
@@ -132,25 +133,39 @@ def _failures_by_design(run: StoredRun, verdict: VerdictDocument) -> Iterator[st
     """Yield what the user could declare in the experiment file to accept the failure."""
     info = run.recording.info
     failed = {name: check for name, check in verdict.checks.items() if check.result == "fail"}
+    if not failed:
+        return
     is_black_box = not info.sees_messages and "effects" not in verdict.checks  # Only its answers to clients are known.
     if is_black_box and not verdict.as_expected:
-        if advice := promise_advice(run.recording, verdict):
-            yield advice
+        # A lost write is rarely by design, and a user who silenced it with a promise would hide the worst kind of bug.
+        promises = _available_promises(info)
+        if promises and not _may_have_lost_writes(run.recording, failed.values()):
+            yield f"If this is by design, set a promise in [expect]: {', '.join(promises)}."
         # A lock that expires seems to have two holders, unless the check knows its lease.
         if "mutual-exclusion" in failed and not info.workload_options.get("lease"):
             yield 'If the lock expires, set its TTL in [workload.options], such as lease = "2s".'
-    if failed:
-        yield from _crashed_servers_that_forget(run, verdict)
+    yield from _crashed_servers_that_forget(run.recording)
 
 
-def _crashed_servers_that_forget(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+def _available_promises(info: RunInfo) -> list[str]:
+    """Return the promises that the file may still set. Those about leaders need a service that has one."""
+    names = [name for name in promises_for(info.workload) if name not in info.contract.promises]
+    if info.leader_event:
+        return names
+    return [name for name in names if not PROMISES[name].is_about_leaders]
+
+
+def _may_have_lost_writes(recording: Recording, failed: Iterable[CheckResult]) -> bool:
+    """Return whether a check has found a loss, or some node lacks an acknowledged write at the end."""
+    if any(gravity_of(check) is Gravity.LOST_DATA for check in failed):
+        return True
+    visibility = visibility_of(recording)
+    return bool(visibility.lost or visibility.unreplicated or visibility.pending)
+
+
+def _crashed_servers_that_forget(recording: Recording) -> Iterator[str]:
     """Yield a hint for each server that was crashed, and that is known not to keep all its data through a crash."""
-    recording = run.recording
     crashes = [row for row in recording.faults if row.is_crash_start]
     for name, why in recording.info.service.forgetful_servers.items():
-        if not any(name in crash.targets for crash in crashes):
-            continue
-        if promise_excusing_crashes(recording, verdict):
-            yield f'{why} To accept that, write promise = "no-durability" in [expect].'
-        else:
+        if any(name in crash.targets for crash in crashes):
             yield why

@@ -2,14 +2,17 @@
 
 from collections.abc import Iterator
 
-from chaosctl.analysis.facts.power_cuts import strongest_evidence
 from chaosctl.analysis.facts.steps import fatal_last_power_cut
 from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.node.file_points import Reversion
 from chaosctl.recording.event_types.runner import FileReverted, WriteTorn
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.support.text import abbreviate
+
+BY_EVIDENCE: tuple[Reversion, ...] = ("renamed-back", "emptied", "restored", "removed")
+"""The strongest first. A file that is whole under its old name shows that only the directory lacked an fsync."""
 
 
 def power_cut_sentences(run: StoredRun) -> Iterator[str]:
@@ -19,13 +22,22 @@ def power_cut_sentences(run: StoredRun) -> Iterator[str]:
         yield _tear_sentence(tears)
     files = [file for file in events_of(run.recording, FileReverted) if _follows_blamed_fault(run, file.time)]
     if files:
-        yield _missing_fsync_sentence(strongest_evidence(files))
+        yield _missing_fsync_sentence(_strongest_evidence(files))
 
 
 def _follows_blamed_fault(run: StoredRun, time_ns: int) -> bool:
     if cut := fatal_last_power_cut(run.recording):
         return time_ns >= cut.time
     return last_fault_before(time_ns, run.recording) in blame_of(run).causes
+
+
+def _strongest_evidence(files: list[FileReverted]) -> list[FileReverted]:
+    """Return the files with the kind of change that says most, at the first node that has any.
+
+    Any power cut also reverts files that do not matter, such as a draft that was still being written.
+    """
+    best = min(files, key=lambda file: BY_EVIDENCE.index(file.how))
+    return [file for file in files if (file.node, file.how) == (best.node, best.how)]
 
 
 def _tear_sentence(tears: list[WriteTorn]) -> str:
