@@ -1,7 +1,7 @@
 """Update the tables and command outputs in the documentation by running the commands that the pages show.
 
     python scripts/write_tables.py              # everything: a few minutes
-    python scripts/write_tables.py --outputs    # leave out the tables and ranges, which need many runs each
+    python scripts/write_tables.py --outputs    # leave out the tables, which need many runs each
     python scripts/write_tables.py failover     # only where the command or the page's path contains this word
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
@@ -63,11 +63,6 @@ class Shown:
     rows: tuple[tuple[str, str], ...]
     """The (label, "metric/phase/slice") of each table row. Empty for an output."""
     is_crash_table: bool
-
-    @property
-    def needs_many_runs(self) -> bool:
-        """Whether it is a table, or the search of a range."""
-        return bool(self.rows or re.search(r"--vary \S+\.\.", self.command))
 
     def today(self) -> list[str]:
         """Run the command, and return the lines that the page should have."""
@@ -173,7 +168,7 @@ def write(page: Path, word: str, *, only_outputs: bool) -> None:
     """Regenerate the blocks whose command or page has `word` in its name, and save the page after each."""
     for entry in shown(page):
         is_selected = word in entry.command or word in str(page.relative_to(ROOT))
-        if is_selected and not (only_outputs and entry.needs_many_runs):
+        if is_selected and not (only_outputs and entry.rows):
             print(entry.command, file=sys.stderr, flush=True)
             replace = _replacement(entry, entry.today())
             text = page.read_text(encoding="utf-8")

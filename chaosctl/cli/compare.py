@@ -2,19 +2,13 @@
 
 This module turns the options into columns, and prints and saves the result. `search/compare/` runs the columns.
 
-A *column* is one variant, with its runs for all seeds. Usually the options list all columns. With a range, such as
-`--vary workload.rate=10..200`, a `RangeSearch` instead adds a column for each value that it tries. A value *holds* if
-its runs pass all checks and thresholds.
-
-All output is rendered from the *document*, which is saved as compare.json. It has the key "range" only after the search
-of a range. That lists each tried value with the index of its column, or with None if the value was rejected as invalid.
+A *column* is one variant, with its runs for all seeds. All output is rendered from the *document*, which is saved as
+compare.json.
 """
 
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from functools import partial
-from itertools import chain, pairwise
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -42,12 +36,11 @@ from chaosctl.experiment.toml.diagnostics import diagnostic_without_line
 from chaosctl.experiment.toml.docstrings import option_docstrings
 from chaosctl.recording.files.folder import write_json
 from chaosctl.recording.files.origin import Origin, write_origin
-from chaosctl.recording.files.search_documents import CompareDocument, TriedValue, label_text
+from chaosctl.recording.files.search_documents import CompareDocument, label_text
 from chaosctl.reports.ci import github, tidy_csv
-from chaosctl.reports.searches import compare_answer, compare_text, range_text
-from chaosctl.reports.wording.commands import run_command
+from chaosctl.reports.searches import compare_answer, compare_text
 from chaosctl.reports.wording.formatting import first_paragraph
-from chaosctl.reports.wording.symbols import UNICODE, Symbols
+from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.compare import (
@@ -60,14 +53,8 @@ from chaosctl.search.compare import (
     simulate_job,
 )
 from chaosctl.search.compare.columns import ColumnSpec, list_columns
-from chaosctl.search.compare.document import (
-    as_document,
-    as_range_document,
-    describe_regressions,
-)
-from chaosctl.search.compare.loading import load_value, load_with_equal_timers
-from chaosctl.search.compare.range_search import RangeSearch, spec_of
-from chaosctl.search.compare.value_range import ValueRange
+from chaosctl.search.compare.document import as_document
+from chaosctl.search.compare.loading import load_with_equal_timers
 from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput, ExitCode, resolve_all
 from chaosctl.support.user_code import is_user_file
@@ -85,16 +72,9 @@ def compare(
     broken: Annotated[
         str | None, typer.Option(metavar="NAMES", help="Add columns for these broken variants: a,b.")
     ] = None,
-    commands: Annotated[
-        list[str] | None,
-        typer.Option("--command", metavar="COMMAND", help="Compare versions of your program. Give the old one first."),
-    ] = None,
     vary: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="KEY=VALUES",
-            help="Add a column for each value: workload.clients=1,4,16. Or search a range: workload.rate=10..200.",
-        ),
+        typer.Option(metavar="KEY=VALUES", help="Add a column for each value: workload.clients=1,4,16."),
     ] = None,
     seeds: Annotated[
         int | None, typer.Option(min=1, metavar="NUMBER", help="Number of seeds. Default: 20, or 4 with --processes")
@@ -119,12 +99,7 @@ def compare(
     """Run variants side by side with the same seeds.
 
     Each experiment, broken variant or value becomes a column. If you repeat --vary, chaosctl runs every combination. A
-    broken variant is expected to fail on at least one seed. With --command, the exit code is 1 if a later program fails
-    a check or threshold that the first one passed, or if its downtime or availability is significantly worse.
-    These two metrics need at least 4 seeds to fail, so with fewer the exit code is 4 if nothing else has failed.
-
-    With --vary KEY=LOW..HIGH, chaosctl chooses the values, and reports for which of them all thresholds and checks
-    hold. The exit code is then 0 if any value passes.
+    broken variant is expected to fail on at least one seed.
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
@@ -135,44 +110,21 @@ def compare(
     overrides = overrides or []
     broken_variants = broken.split(",") if broken else []
     resolve_all(_require_known_metric, metrics)
-    has_several_systems = len(experiments) + len(broken_variants) > 1
-    if commands and (len(commands) == 1 or has_several_systems or vary):
-        raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     first_file, *_ = resolve_all(find_experiment, experiments)
-    value_range = _only_range(vary, has_other_columns=has_several_systems)
-    if value_range:  # Its first values stand for all when we choose the runtime.
-        specs = [spec_of(experiments[0], value_range, number) for number in value_range.first_values()]
-    else:
-        specs = _list_specs(experiments, broken_variants, vary, commands or [], overrides)
-
+    specs = _list_specs(experiments, broken_variants, vary, overrides)
     runtime = _choose_runtime(specs, overrides, dask, simulate=simulate)
-    is_simulated = runtime == "simulation"
     seed_range = range(first_seed, first_seed + (seeds or DEFAULT_SEEDS[runtime]))
 
-    if value_range:
-        comparison = Comparison([], seed_range, runtime)  # The search adds a column for each value that it tries.
-        load_column = partial(load_value, experiments[0], value_range, overrides, simulate=is_simulated)
-        search = RangeSearch(value_range, comparison, load_column)
-        search.begin()
-        folder = create_folder(comparison, results)
-        with _column_runner(comparison, folder, dask) as run_columns:
-            search.narrow(run_columns)
-        document = as_range_document(search, metrics)
-        document["range"]["command"] = _command_for_nearest_failure(document, experiments[0], results)
-    else:
-        columns = load_with_equal_timers(specs, overrides, simulate=is_simulated)
-        comparison = Comparison(columns, seed_range, runtime, is_of_versions=bool(commands))
-        folder = create_folder(comparison, results)
-        with _column_runner(comparison, folder, dask) as run_columns:
-            run_columns()
-        document = as_document(comparison, metrics)
+    columns = load_with_equal_timers(specs, overrides, simulate=runtime == "simulation")
+    comparison = Comparison(columns, seed_range, runtime)
+    folder = create_folder(comparison, results)
+    _run_columns(comparison, folder, dask)
 
+    document = as_document(comparison, metrics)
     document["label_meanings"] = _explain_labels(comparison.columns, vary)
     document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
-    if commands:
-        _print_regressions(comparison, document)
     _save_results(document, folder)
     write_origin(folder, Origin.of(first_file, overrides, *experiments[1:], runtime))
 
@@ -192,30 +144,15 @@ def _require_known_metric(name: str) -> None:
         raise BadInput([diagnostic_without_line("--metric", unknown_name_text("metric", name, sorted(METRICS)))])
 
 
-def _only_range(varied: Sequence[str], *, has_other_columns: bool) -> ValueRange | None:
-    """Return the range among the values of --vary, if there is one. Raises BadInput if anything else varies too."""
-    values = next(filter(None, map(ValueRange.parse, varied)), None)
-    if values and (has_other_columns or len(varied) > 1):
-        problem = "a range needs one experiment, without --broken or another --vary"
-        raise BadInput(f"--vary {values.key}: {problem}. Choose the other settings with --set.")
-    return values
-
-
 def _list_specs(
-    experiments: Sequence[str],
-    broken: Sequence[str],
-    varied: Sequence[str],
-    commands: Sequence[str],
-    overrides: Sequence[str],
+    experiments: Sequence[str], broken: Sequence[str], varied: Sequence[str], overrides: Sequence[str]
 ) -> list[ColumnSpec]:
     """Return the columns that the options list. A file need be valid only with its overrides and varied values."""
-    systems = []
-    if commands:
-        systems = [load_file(find_experiment(experiments[0]), catalogue(), overrides).system]
-    elif broken:
-        variants = list_columns(experiments, (), varied)
-        systems = [experiment.system for experiment in _valid_experiments(variants, overrides)]
-    return list_columns(experiments, broken, varied, commands, systems)
+    is_file_broken = False
+    if broken:
+        variants = _valid_experiments(list_columns(experiments, (), varied), overrides)
+        is_file_broken = any(experiment.system.broken_variant for experiment in variants)
+    return list_columns(experiments, broken, varied, is_file_broken=is_file_broken)
 
 
 def _choose_runtime(
@@ -242,9 +179,8 @@ def _can_simulate(experiment: Experiment) -> bool:
     return isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes
 
 
-@contextmanager
-def _column_runner(comparison: Comparison, folder: Path, dask: str | None) -> Iterator[Callable[[], None]]:
-    """Yield a function that runs the columns with every seed, and shows its progress."""
+def _run_columns(comparison: Comparison, folder: Path, dask: str | None) -> None:
+    """Run the columns with every seed, and show the progress."""
     is_simulated = comparison.runtime == "simulation"
     run_jobs = simulation_pool(simulate_job, dask).run if is_simulated else prepare_process_runs(comparison, folder)
     with searching() as line:
@@ -252,7 +188,7 @@ def _column_runner(comparison: Comparison, folder: Path, dask: str | None) -> It
         def show_progress(state: Comparison) -> None:
             line.show(f"compare: {state.finished_count:,} of {len(state.columns) * len(state.seeds):,} runs")
 
-        yield partial(fill_columns, comparison, run_jobs, show_progress)
+        fill_columns(comparison, run_jobs, show_progress)
 
 
 # What this command adds to the document.
@@ -287,33 +223,6 @@ def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
     return {label_text(column.label): first_paragraph(column.experiment.description) for column in described}
 
 
-def _command_for_nearest_failure(document: CompareDocument, experiment: str, results: Path) -> str:
-    """Return a command that repeats one run of the range that did not pass, or "" if there is none.
-
-    We prefer a run whose value is next to a value that holds.
-    """
-    values = document["range"]["values"]
-    for value in (*_beside_borders(values), *values):
-        if value["column"] is None or document["is_interrupted"]:
-            continue
-        column = document["columns"][value["column"]]
-        # "why" has the first seed that gave each verdict, and "set" has the column's overrides.
-        if example := column["why"].get("fail") or column["why"].get("unknown"):
-            runtime = ["--simulate"] if document["runtime"] == "simulation" else []
-            options = chain.from_iterable(("--set", override) for override in column["set"])
-            return run_command(experiment, *runtime, "--seed", str(example["seed"]), *options, results=results)
-    return ""
-
-
-def _beside_borders(values: Sequence[TriedValue]) -> list[TriedValue]:
-    """Return the values on both sides of each border, where one value holds and its neighbour does not."""
-    beside = []
-    for lower, higher in pairwise(values):
-        if (lower["outcome"] == "pass") != (higher["outcome"] == "pass"):
-            beside += [lower, higher]
-    return beside
-
-
 # Output.
 
 
@@ -325,16 +234,11 @@ def _print(
     elif as_csv:
         _print_csv(comparison, document)
     elif as_markdown:
-        print_data(_render_markdown(document, details=details) + "\n")
+        print_data(compare_text.render_markdown(document, details=details) + "\n")
     else:
         width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-        typer.echo(_render(document, stdout_symbols(), width, details=details))
+        typer.echo(compare_text.render(document, stdout_symbols(), width, details=details))
         typer.echo(document["folder"])
-
-
-def _print_regressions(comparison: Comparison, document: CompareDocument) -> None:
-    for sentence in describe_regressions(comparison, document):
-        typer.echo(f"worse: {sentence}", err=True)
 
 
 def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
@@ -344,8 +248,7 @@ def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
     print_data(tidy_csv.render(runs))
     headline = compare_text.headline(document, stdout_symbols())
-    answer = document["answer"] if "range" in document else compare_answer.shared_timers(document)
-    for line in (headline, *answer, *compare_text.column_notes(document)):
+    for line in (headline, *compare_answer.shared_timers(document), *compare_text.column_notes(document)):
         print_notice(str(line))
 
 
@@ -358,23 +261,12 @@ def _report_to_github(document: CompareDocument, experiment: Path) -> None:
         annotations = [
             github.format_annotation(verdict, file_for_github(experiment), line=1, title="Comparison", message=message)
         ]
-    report_to_github(annotations, _render_markdown(document, details=True))
-
-
-def _render(document: CompareDocument, symbols: Symbols, width: int, *, details: bool) -> str:
-    render = range_text.render if "range" in document else compare_text.render
-    return render(document, symbols, width, details=details)
-
-
-def _render_markdown(document: CompareDocument, *, details: bool) -> str:
-    if "range" in document:
-        return range_text.render_markdown(document)
-    return compare_text.render_markdown(document, details=details)
+    report_to_github(annotations, compare_text.render_markdown(document, details=True))
 
 
 def _save_results(document: CompareDocument, folder: Path) -> None:
     write_json(folder / "compare.json", document)
-    table = _render(document, UNICODE, TABLE_WIDTH, details=True)
+    table = compare_text.render(document, UNICODE, TABLE_WIDTH, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
 
 
@@ -383,13 +275,6 @@ def _write_html(comparison: Comparison, document: CompareDocument, folder: Path)
     from chaosctl.reports.html.compare_page import compare_page  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html.search_page import write_run_page  # noqa: PLC0415 - slow to import.
 
-    linked: Iterable[int] = range(len(comparison.columns))
-    # For a range, we link only the values at which the outcome changes. Writing a page for each of the many values
-    # would take longer than the search.
-    if "range" in document:
-        values = document["range"]["values"]
-        shown = _beside_borders(values) or values[:1]
-        linked = {each["column"] for each in shown if each["column"] is not None}
-    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder, linked)
+    worst_runs = {} if comparison.is_interrupted else keep_worst_runs(comparison, folder)
     pages_by_column = {column: write_run_page(run, folder) for column, run in worst_runs.items()}
     write_page(folder / "compare.html", compare_page(document, pages_by_column))

@@ -1,16 +1,12 @@
 """The rule that gives every command with many runs its exit code.
 
-Such a command fails whenever `chaosctl run` would fail for one of its runs, with two exceptions:
-
-- An expected bug may be rare, or a setting may fix it. So a run need not show that bug if another run does.
-- A command may name *tolerated* goals. `compare --command` tolerates those that the old version fails, and a search
-  over a range tolerates all, because it looks for the values that fail.
+Such a command fails whenever `chaosctl run` would fail for one of its runs, with one exception: an expected bug may be
+rare, or a setting may fix it. So a run need not show that bug if another run does.
 
 Each command has its own limit on unknown runs, but none passes without a decided run.
 """
 
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, Self
 
@@ -53,7 +49,6 @@ class Gate:
     """All runs of one command."""
 
     groups: Sequence[Runs]
-    tolerated: Set[Goal] = frozenset()
     is_interrupted: bool = False
 
     @property
@@ -66,10 +61,10 @@ class Gate:
         return code
 
     def rejected(self, runs: Runs) -> list[SeedResult]:
-        """Return the results of a group for which `run` exits with 1, and which neither exception covers."""
+        """Return the results of a group for which `run` exits with 1, and which the exception does not cover."""
         unexpected = [result for result in runs.results if result.exit_code is ExitCode.REGRESSED]
         if runs.expected_bug is None:
-            return [result for result in unexpected if not self._is_tolerated(result)]
+            return unexpected
 
         excused = self._excused(runs.expected_bug)
         return [result for result in unexpected if result.failures.harmful - excused]
@@ -82,7 +77,7 @@ class Gate:
         seeds_by_name: dict[str, list[int]] = {}
         for result in self.rejected(runs):
             for goal in result.failures.harmful - excused:
-                seeds_by_name.setdefault(goal_name(goal, result), []).append(result.seed)
+                seeds_by_name.setdefault(_goal_name(goal, result), []).append(result.seed)
         texts = []
         for name, seeds in sorted(seeds_by_name.items()):
             where = f"{len(seeds):,} {plural(len(seeds), 'run')}, first seed {min(seeds)}"
@@ -95,7 +90,7 @@ class Gate:
         """Return whether a group should have shown a bug that no run of the command has shown."""
         if runs.expected_bug is None or runs.is_inconclusive or not _has_decided_run(runs):
             return False
-        return not any(self._shows(result, runs.expected_bug) for result in self._expecting(runs.expected_bug))
+        return not any(result.as_expected for result in self._expecting(runs.expected_bug))
 
     def _exit_code_of(self, runs: Runs) -> ExitCode:
         if runs.has_worker_crash or any(result.exit_code is ExitCode.RUN_ERROR for result in runs.results):
@@ -106,40 +101,20 @@ class Gate:
 
     def _excused(self, bug: ExpectedBug) -> set[Goal]:
         """Return the goals that may fail in a run that does not show the whole bug."""
-        excused = {*self.tolerated, *bug.checks}
+        excused = set[Goal](bug.checks)
         # `run` lets further checks fail together with the expected ones, so those are symptoms of the same bug.
         for result in self._expecting(bug):
             if bug.checks <= set(result.failures.checks):
                 excused.update(result.failures.checks)
         return excused
 
-    def _is_tolerated(self, result: SeedResult) -> bool:
-        """Return whether a run has failed, and only in tolerated goals."""
-        return bool(result.failures.goals) and self.tolerated >= set(result.failures.goals)
-
     def _expecting(self, bug: ExpectedBug) -> Iterator[SeedResult]:
         for runs in self.groups:
             if runs.expected_bug == bug:
                 yield from runs.results
 
-    def _shows(self, result: SeedResult, bug: ExpectedBug) -> bool:
-        """Return whether a run shows a bug as expected, apart from tolerated thresholds."""
-        if result.exit_code is not ExitCode.REGRESSED:
-            return result.as_expected
-        failures = result.failures
-        has_failed_checks = bool(failures.checks) and bug.checks <= set(failures.checks)
-        return has_failed_checks and self.tolerated >= set(failures.thresholds)
 
-
-def count_failures(results: Iterable[SeedResult]) -> dict[Goal, int]:
-    """Return the goals that have failed, each with its number of runs."""
-    counts = Counter[Goal]()
-    for result in results:
-        counts.update(result.failures.goals)
-    return counts
-
-
-def goal_name(goal: Goal, result: SeedResult) -> str:
+def _goal_name(goal: Goal, result: SeedResult) -> str:
     """Return the name of a check, or the table of a threshold. A run of `explore` may have fewer than its file."""
     if isinstance(goal, str):
         return goal

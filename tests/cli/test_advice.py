@@ -37,8 +37,6 @@ PRINTED_BY = COMMAND_FILES | {
     "reports/searches/compare_answer.py": "compare",
     "reports/searches/compare_text.py": "compare",
     "applications/reports/findings_text.py": "explore report check",
-    "reports/searches/range_answer.py": "compare",
-    "reports/searches/range_text.py": "compare",
     "reports/searches/sweep_text.py": "sweep explore",
     "reports/searches/verify_text.py": "verify",
     "play/": "play",

@@ -148,12 +148,8 @@ def _claims(page, column=2):
 # Outputs that the pages show.
 
 
-def _with_marks(output):
-    marks = [pytest.mark.conformance, pytest.mark.timeout(1800)] if output.needs_many_runs else pytest.mark.thorough
-    return pytest.param(output, id=output.command, marks=marks)
-
-
-@pytest.mark.parametrize("output", [_with_marks(output) for output in PLAIN_OUTPUTS])
+@pytest.mark.thorough
+@pytest.mark.parametrize("output", PLAIN_OUTPUTS, ids=lambda output: output.command)
 def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), HOW_TO_UPDATE
 

@@ -37,11 +37,6 @@ def run_json():
     [
         ("sweep", "sweep ask.toml --seeds 2 --workers 1 --json"),
         ("compare", "compare ask.toml --vary system.nodes=3,5 --seeds 5 --json"),
-        (
-            "compare",
-            "compare ask.toml --vary system.nodes=0..1 --seeds 1 --json "
-            '--set expect.thresholds=[{metric="availability",min=0.5}]',
-        ),
         ("explore", "explore ask.toml --seeds 1 --workers 1 --json"),
         ("list", "list --json"),
         ("new", "new mine --pattern paxos --json"),

@@ -345,24 +345,20 @@ def md1_highest_rate(p95_ms: float) -> int:
     return next(rate for rate in count(1) if md1_latency_ms((rate + 1) / 100, 0.95) > p95_ms)
 
 
-def read_output(command: str) -> str:
-    """Return on one line the first output whose command line contains `command`."""
-    return " ".join(next(each["written"] for each in CONSOLE.finditer(GUIDE) if command in each["command"]).split())
-
-
 def test_the_highest_rate_that_meets_a_latency_goal_is_that_of_the_queue():
-    output = read_output("capacity/latency-goal")
-    highest = float(re.search(r"pass for rate from 30 to ([\d.]+) ", output)[1])
-    most_fail = float(re.search(r"in most from ([\d.]+) ", output)[1])
-    assert 0.9 * md1_highest_rate(p95_ms=50) <= highest <= md1_highest_rate(p95_ms=50)
-    assert most_fail == pytest.approx(md1_highest_rate(p95_ms=50), rel=0.05)
+    verdicts = dict(zip((50, 60, 65, 70, 80), read_table("capacity/latency-goal")["verdict"], strict=True))
+    for rate, verdict in verdicts.items():
+        assert (verdict == "pass") == (rate <= md1_highest_rate(p95_ms=50)), rate
+    assert int(re.search(r"fail (\d+) of 10", verdicts[70])[1]) > 5
 
 
 def test_an_election_timeout_must_outlast_a_late_heartbeat_and_fit_twice_into_the_goal():
-    output = read_output("raft-election/jitter")
-    lowest_ms, highest_ms = map(float, re.search(r"pass for \w+ from (\d+) ms to (\d+) ms", output).groups())
-    assert 50 + 30 < lowest_ms < highest_ms < 1000 / 2
-    assert re.search(r"leader-changes fails .*? from 50 ms .* failover-time fails .*? to 2 s", output)
+    rows = read_table("raft-election/jitter")
+    for column, timeout_ms in enumerate((50, 100, 200, 400, 1000, 2000)):
+        outlasts_late_heartbeat, fits_twice = timeout_ms > 50 + 30, 2 * timeout_ms < 1000
+        assert (rows["leader changes, highest"][column] <= 2) == outlasts_late_heartbeat
+        assert (rows["failover time, highest"][column] <= 1) == fits_twice
+        assert (rows["verdict"][column] == "pass") == (outlasts_late_heartbeat and fits_twice)
 
 
 def test_the_leader_limits_throughput_by_its_messages():

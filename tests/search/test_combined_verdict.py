@@ -1,4 +1,4 @@
-"""No command with many runs is greener than `run` on those runs, apart from the documented exceptions.
+"""No command with many runs is greener than `run` on those runs, apart from the documented exception.
 
 The tests draw the results of two checks and two thresholds, and let the judge of `run` give each its exit code.
 """
@@ -24,8 +24,6 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.baselines.simulated import gate_of
 from chaosctl.search.compare import Column, ColumnResult, Comparison, simulate_job
 from chaosctl.search.compare.document import as_document
-from chaosctl.search.compare.range_search import RangeSearch
-from chaosctl.search.compare.value_range import ValueRange
 from chaosctl.search.pool.local import Pool
 from chaosctl.search.sweep.document import as_document as sweep_document
 from chaosctl.support.errors import RunError
@@ -58,7 +56,7 @@ class Drawn(NamedTuple):
 RESULTS = st.sampled_from(["pass"] * 5 + ["fail", "unknown"])
 RUNS = st.builds(Drawn, st.sampled_from(["pass", "fail", "unknown"]), RESULTS, RESULTS, RESULTS)
 COLUMNS = st.lists(st.lists(RUNS, min_size=2, max_size=2), min_size=2, max_size=2)
-COMMANDS = ("sweep", "compare", "versions", "range", "baseline")
+COMMANDS = ("sweep", "compare", "baseline")
 
 
 @cache
@@ -85,25 +83,22 @@ def column_of(runs, expected, name=""):
 
 
 def exit_code_of(command, columns):
-    comparison = Comparison(columns, range(2), "simulation", is_of_versions=command == "versions")
-    if command == "range":
-        return RangeSearch(ValueRange.parse("seed=0..1"), comparison, None, dict(enumerate(columns))).exit_code
     if command == "baseline":
         first, second = (column.as_sweep() for column in columns)
         return gate_of(first.results + second.results, first.experiment).exit_code
     if command == "sweep":
         first, second = (column.as_sweep() for column in columns)
         return replace(first, results=first.results + second.results).exit_code
-    return comparison.exit_code
+    return Comparison(columns, range(2), "simulation").exit_code
 
 
 def test_a_missed_threshold_is_not_as_expected_although_the_expected_failure_is_undecided():
     assert judged(Drawn("unknown", other="fail", limit="fail"), "fail").exit_code == 1
 
 
-def shows_bug(drawn, tolerated):
+def shows_bug(drawn):
     is_decided = judged(drawn, "fail").exit_code != 4
-    return is_decided and drawn.bug == "fail" and drawn.failed - tolerated <= {"bug", "other"}
+    return is_decided and drawn.bug == "fail" and drawn.failed <= {"bug", "other"}
 
 
 def symptoms_of_bug(runs):
@@ -124,21 +119,16 @@ def symptoms_of_bug(runs):
 def test_commands_agree_with_run(columns, expected):
     codes = {drawn: judged(drawn, expected).exit_code for drawn in chain(*columns)}
     rejected = [drawn for drawn, code in codes.items() if code == 1]
-    tolerated = {"versions": columns[0][0].failed | columns[0][1].failed, "range": set(Drawn._fields)}
     filled = [column_of(runs, expected) for runs in columns]
+    excused = symptoms_of_bug(codes) if expected == "fail" else set()
+    lacks_bug = expected == "fail" and not any(map(shows_bug, codes))
     for command in COMMANDS:
-        excused = set(tolerated.get(command, ()))
-        is_excused = True
-        if expected == "fail":
-            is_excused = any(shows_bug(drawn, excused) for drawn in codes)
-            excused |= symptoms_of_bug(codes)
-
         code = exit_code_of(command, filled)
         if set(codes.values()) == {4}:
             assert code == 4, command
         elif any(drawn.failed - excused for drawn in rejected):
             assert code == 1, command
-        elif not is_excused or (command == "range" and [Drawn()] * 2 not in columns):
+        elif lacks_bug:
             assert code in (1, 4), command
         elif 4 in codes.values():
             assert code in (0, 4), command

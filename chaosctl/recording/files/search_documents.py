@@ -259,10 +259,6 @@ class ColumnSummary(TypedDict):
     """The overrides that make this variant, as for `--set`."""
     shared_timers: list[str]
     """Those of `set` that give it the default timers of the slowest variant."""
-    timeout_factor: int
-    """How many times as long as on a local network its default timers are."""
-    default_timers: dict[str, float]
-    """The durations that its file leaves to chaosctl: options of the pattern, and `workload.timeout`."""
     expected: str
     is_closed_loop: bool
     """Whether availability is a share of the clients' time, because the workload has no rate."""
@@ -335,44 +331,6 @@ class Difference(TypedDict):
     lower: int
 
 
-Outcome = Literal["pass", "fail", "unknown", "error", "rejected"]
-"""The result of one value of a range. It is "pass" only if all seeds pass, and "rejected" if the file is not valid."""
-
-
-class TriedValue(TypedDict):
-    """One value of a range. `text` is written as for `--set`, and `number` is in seconds if it is a duration."""
-
-    text: str
-    number: float
-    outcome: Outcome
-    column: int | None
-    """An index into the document's `columns`. A rejected value has none, and has the reason in `rejection`."""
-    rejection: str
-
-
-class ComparedThreshold(ComparedMetric):
-    """A threshold, with the value that it selects in each column. A bound is None if it is itself varied."""
-
-    min: float | None
-    max: float | None
-    strict: bool
-    missed: list[int]
-    """For each column, the number of seeds that missed it."""
-
-
-class RangeSummary(TypedDict):
-    """The result of `--vary KEY=LOW..HIGH`."""
-
-    key: str
-    holds: list[tuple[str, str]]
-    """The first and the last `text` of each unbroken row of values that pass."""
-    values: list[TriedValue]
-    """From the lowest to the highest."""
-    thresholds: list[ComparedThreshold]
-    command: str
-    """Repeats a seed that does not pass, at a value beside those that hold. Empty if there is none."""
-
-
 class CompareDocument(TypedDict):
     """The output of `compare --json`."""
 
@@ -396,9 +354,7 @@ class CompareDocument(TypedDict):
     """Among equal variants, at most 5 % of all comparisons have any."""
     seeds_needed: int
     """With fewer seeds, not even the clearest difference can be told from chance."""
-    range: NotRequired[RangeSummary]
-    """With a range, columns are not tested against each other, so there are no `differences`."""
-    unexcused: NotRequired[list[str]]
+    unexcused: list[str]
     """Sentences on why columns are not as expected although their verdicts are."""
     label_meanings: NotRequired[dict[str, str]]
     """What the options or the experiments in the labels are."""

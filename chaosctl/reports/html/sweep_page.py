@@ -47,7 +47,7 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
     )
     tables = [_threshold_table(document), *failure_tables(document, runs), worst, undecided_table(document)]
     tables += _metric_tables(document)
-    return render_search_page("exploration" if document["swarm"] else "sweep", header, [*tables])
+    return render_search_page("exploration" if document["swarm"] else "sweep", header, tables)
 
 
 def failed_runs(document: SweepDocument, search_folder: Path) -> Mapping[str, RunLink]:

@@ -24,7 +24,7 @@ def verify_page(document: VerifyDocument, folder: Path) -> str:
         lines=lines,
         tested=verify_text.tested_line(document),
     )
-    return render_search_page("verify", header, [*_tables(document, folder)])
+    return render_search_page("verify", header, _tables(document, folder))
 
 
 def _tables(document: VerifyDocument, folder: Path) -> Iterator[TitledTable]:

@@ -21,7 +21,6 @@ from chaosctl.recording.files.search_documents import (
     LabelPart,
     label_text,
 )
-from chaosctl.reports.searches import range_answer
 from chaosctl.reports.searches.contrasts import (
     ComparedVariant,
     Contrast,
@@ -87,8 +86,6 @@ WORDINGS = {
 
 def sentences(document: CompareDocument) -> list[str]:
     """Return the answer, usually in two sentences. It covers each metric that the user named, and each failure."""
-    if "range" in document:
-        return range_answer.sentences(document)
     if document["is_interrupted"]:
         return ["The comparison was interrupted, so it shows only the runs that had finished."]
     if len(document["columns"]) == 1:

@@ -55,7 +55,7 @@ from chaosctl.reports.wording.formatting import (
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 from chaosctl.search.compare.differences import METRICS_DURING_FAULTS, is_shown_on_request
 from chaosctl.support.errors import ExitCode
-from chaosctl.support.text import align_left, align_table, plural, printable, text_width
+from chaosctl.support.text import align_left, align_table, printable, text_width
 from chaosctl.support.units import to_ns
 
 VERDICT_AND_LABEL = {
@@ -66,9 +66,6 @@ VERDICT_AND_LABEL = {
     ExitCode.REGRESSED: ("fail", "NOT AS EXPECTED"),
 }
 """For each exit code, the verdict whose sign the headline shows, and its words."""
-
-RANGE_LABELS = {(ExitCode.PASSED, True): "RANGE FOUND", (ExitCode.REGRESSED, False): "NO VALUE PASSES"}
-"""The words of the headline for `--vary KEY=LOW..HIGH`, by the exit code and whether any value holds."""
 
 MAX_NAMED_EXPERIMENTS = 3
 """With more experiments than this, the headline only counts them. The columns still name them all."""
@@ -117,7 +114,7 @@ def render(document: CompareDocument, symbols: Symbols, width: int, *, details: 
     answer = [wrap_text(sentence, width) for sentence in compare_answer.sentences(document)]
     lines = opening(document, wrapped(str(headline(document, symbols))), answer)
     lines += _timeline_lines(document, symbols, width)
-    if meanings := label_meanings(document):
+    if meanings := _label_meanings(document):
         lines += ["", *map(wrapped, meanings)]
     lines += _table_lines(table, labels, width, repeat_first_column=details)  # The differences refer to that column.
 
@@ -151,10 +148,7 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     verdict, label = VERDICT_AND_LABEL[ExitCode(document["exit_code"])]
     names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
     column_count = len(document["columns"])
-    if "range" in document:
-        label = RANGE_LABELS.get((ExitCode(document["exit_code"]), bool(document["range"]["holds"])), label)
-        experiments = f"{column_count} {plural(column_count, 'value')} in {names[0]}"
-    elif len(names) > MAX_NAMED_EXPERIMENTS:
+    if len(names) > MAX_NAMED_EXPERIMENTS:
         experiments = f"{len(names)} experiments"
     elif len(names) == 1 and column_count > 1:
         experiments = f"{column_count} variants of {names[0]}"
@@ -169,7 +163,7 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     return Headline(verdict, f"{symbols.verdicts[verdict]} {label}", subject)
 
 
-def label_meanings(document: CompareDocument) -> list[str]:
+def _label_meanings(document: CompareDocument) -> list[str]:
     """Return a line for each option or experiment in the labels, which says what it is."""
     return [printable(f"{name}: {meaning}") for name, meaning in document.get("label_meanings", {}).items()]
 
@@ -194,11 +188,11 @@ def opening(document: CompareDocument, verdict: str, answer: list[str]) -> list[
 
 def column_notes(document: CompareDocument) -> Iterator[str]:
     """Yield notes for each column: every verdict other than pass, faults that missed, disturbed runs and crashes."""
-    yield from map(printable, document.get("unexcused", ()))
+    yield from map(printable, document["unexcused"])
     for column in document["columns"]:
         label = printable(label_text(column["label"]))
         for verdict, example in column["why"].items():
-            if verdict != "pass" and "range" not in document:  # The answer for a range already says what fails.
+            if verdict != "pass":
                 yield f"{label}: {verdict}, seed {example['seed']}: {printable(example['why'])}"
         if misses := column["missed_step"]:
             yield f"{label}: {printable(misses)}"

@@ -7,9 +7,7 @@ from chaosctl.experiment.library import find_experiment
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.compare import Column
 from chaosctl.search.compare.columns import ColumnSpec, variants_text
-from chaosctl.search.compare.range_search import spec_of
 from chaosctl.search.compare.timers import overrides_for_equal_timers
-from chaosctl.search.compare.value_range import ValueRange
 from chaosctl.support.errors import BadInput, ChaosctlError, Diagnostic, naming_errors
 
 
@@ -27,15 +25,6 @@ def load_with_equal_timers(specs: Sequence[ColumnSpec], overrides: Sequence[str]
         for column, more in zip(columns, timers, strict=True):
             column.shared_timers = more
     return columns
-
-
-def load_value(
-    experiment: str, values: ValueRange, overrides: Sequence[str], number: float, *, simulate: bool
-) -> Column:
-    """Return the column for one value of a range, or raise BadInput."""
-    spec = spec_of(experiment, values, number)
-    [column] = _load_columns([spec], overrides, simulate=simulate)
-    return column
 
 
 def _load_columns(specs: Sequence[ColumnSpec], overrides: Sequence[str], *, simulate: bool) -> list[Column]:

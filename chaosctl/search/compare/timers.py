@@ -15,7 +15,7 @@ from chaosctl.runner.subjects import subject_of
 
 def overrides_for_equal_timers(experiments: Sequence[Experiment]) -> list[tuple[str, ...]]:
     """Return for each experiment the arguments of `--set` that it needs. They change nothing that its file sets."""
-    timeouts = [timeouts_of(experiment) for experiment in experiments]
+    timeouts = [_timeouts_of(experiment) for experiment in experiments]
     factor = max(each.factor for each in timeouts)
     client_timeout_s = max(each.default_client_timeout_s for each in timeouts)
 
@@ -32,6 +32,6 @@ def overrides_for_equal_timers(experiments: Sequence[Experiment]) -> list[tuple[
     return all_overrides
 
 
-def timeouts_of(experiment: Experiment) -> Timeouts:
+def _timeouts_of(experiment: Experiment) -> Timeouts:
     experiment.code.activate()  # The pattern may be in a file of the user, and another column may have other files.
     return subject_of(experiment).timeouts

@@ -21,7 +21,7 @@ def label(value, key=""):
     return (LabelPart(key=key, value=value),)
 
 
-def comparison_of(*columns, runtime="simulation", **options):
+def comparison_of(*columns):
     """Return a comparison of columns, each a list of results."""
     filled_columns = []
     for number, results in enumerate(columns):
@@ -30,4 +30,4 @@ def comparison_of(*columns, runtime="simulation", **options):
         filled_columns.append(column)
 
     seeds = range(max(len(results) for results in columns))
-    return Comparison(filled_columns, seeds, runtime, **options)
+    return Comparison(filled_columns, seeds, "simulation")

@@ -148,8 +148,14 @@ def test_page_and_terminal_call_only_a_difference_beyond_the_tolerance_worse(see
     assert compare_page(document, {}).count("<em>worse</em>") == 1
 
 
-@pytest.mark.parametrize("change", [{"downtime__all": 5.1}, {"availability__all": 0.49}])
-def test_a_new_version_gets_no_tolerance_for_downtime_or_availability(change):
-    old = {"downtime__all": 5, "availability__all": 0.5}
-    comparison = comparison_of(column_of(**old), column_of(**old | change), is_of_versions=True)
-    assert as_document(comparison)["exit_code"] == 1
+@pytest.mark.parametrize(
+    ("rates", "is_logarithmic"), [((10, 20, 30), False), ((0, 50, 100), False), ((1, 10, 100), True)]
+)
+def test_a_chart_has_a_log_scale_only_for_values_that_span_a_factor_of_ten(rates, is_logarithmic):
+    comparison = comparison_of(*(column_of(throughput__all=rate) for rate in rates))
+    for column, rate in zip(comparison.columns, rates, strict=True):
+        column.label = label(str(rate), key="rate")
+    page = compare_page(as_document(comparison), {})
+    left, middle, right = map(float, re.findall(r'<circle cx="([\d.]+)"', page))
+    assert middle == pytest.approx((left + right) / 2)
+    assert ("rate (log scale)" in page) == is_logarithmic

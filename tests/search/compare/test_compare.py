@@ -19,7 +19,7 @@ from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare.columns import list_columns
-from chaosctl.search.compare.document import as_document, describe_regressions
+from chaosctl.search.compare.document import as_document
 from chaosctl.search.compare.over_time import Timeline
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.support.errors import BadInput, ExitCode, RunError
@@ -133,14 +133,13 @@ def test_rating_follows_the_metrics_direction():
 
 
 @pytest.mark.parametrize(("new_s", "is_worse"), [([0.75] * 6, True), ([0.28] * 6, False), ([0.1, 0.75] * 3, False)])
-def test_a_longer_downtime_is_a_regression_unless_chance_or_the_bounds_explain_it(new_s, is_worse):
+def test_a_longer_downtime_is_worse_unless_chance_or_the_bounds_explain_it(new_s, is_worse):
     old = [make_result(seed, downtime__all=0.25) for seed in range(6)]
     for result in old:
         result.upper_bounds = {"downtime/all": 0.3}
     new = [make_result(seed, downtime__all=seconds) for seed, seconds in enumerate(new_s)]
-    comparison = comparison_of(old, new)
-    regressions = describe_regressions(comparison, as_document(comparison))
-    assert [text.endswith("downtime rose by 0.50 s") for text in regressions] == [True] * is_worse
+    [downtime] = as_document(comparison_of(old, new))["metrics"]
+    assert (downtime["values"][1]["rating"] == "worse") == is_worse
 
 
 def test_lower_bound_is_marked():

@@ -67,7 +67,6 @@ def test_a_cluster_gives_the_same_results_as_this_machine(address):
     [
         ("explore two-phase-commit/explore --seeds 4", "runs"),
         ("compare paxos/no-fault --vary workload.clients=2,3 --seeds 1", "metrics"),
-        ("compare paxos/no-fault --vary workload.clients=2..3 --seeds 1", "range"),
     ],
 )
 def test_explore_and_compare_use_the_cluster(address, command, key, tmp_path, monkeypatch):
