@@ -8,10 +8,11 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
 
-MISSED = ("accept-keeps-promise", "stale-ack", "stale-reply")
+MISSED = ("accept-keeps-promise", "keeps-match", "stale-ack", "stale-reply")
+"""The swarm finds these never, or too seldom for a test. benchmarks/swarm.py searches for them too."""
+
 MAX_SEEDS = 1500
-"""Any change of the swarm draws other runs. `keeps-match` fails about 1 seed in 250, so 400 seeds would miss it after
-one change in five, and these after one in 400. benchmarks/README.md has the number that each slip needs."""
+"""Any change of the swarm draws other runs. So this is several times what any slip needs in benchmarks/README.md."""
 
 
 @pytest.mark.thorough
