@@ -6,10 +6,12 @@ import random
 import re
 import signal
 import sys
+import tomllib
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import chdir
 from dataclasses import dataclass, replace
+from functools import cache
 from itertools import count, groupby
 from pathlib import Path
 
@@ -21,6 +23,7 @@ from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.cli.running import run_one
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
+from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.runner.catalogue import catalogue
@@ -100,6 +103,7 @@ def pytest_collection():
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Set the order of the tests, and the groups that xdist gives to one worker."""
     if config.option.markexpr.startswith("conformance"):
+        _group_by_experiment(items)
         _spread_evenly(items)
     else:
         _group_by_file(items)
@@ -116,6 +120,13 @@ def _group_by_file(items: list[pytest.Item]) -> None:
             kind = "processes" if item.get_closest_marker("processes") else "others"
             item.add_marker(pytest.mark.xdist_group(f"{item.path.relative_to(HERE)}-{kind}"))
     items.sort(key=lambda item: [not item.get_closest_marker(name) for name in ("processes", "thorough")])
+
+
+def _group_by_experiment(items: list[pytest.Item]) -> None:
+    """Let one worker run all tests of a `shipped` experiment, so that it is simulated once."""
+    for item in items:
+        if "shipped" in getattr(item, "fixturenames", ()):
+            item.add_marker(pytest.mark.xdist_group(item.callspec.params["name"]))
 
 
 def _spread_evenly(items: list[pytest.Item]) -> None:
@@ -252,6 +263,14 @@ def text_of(experiment: str) -> str:
     return experiment if "\n" in experiment else EXPERIMENTS[experiment].read_text(encoding="utf-8")
 
 
+def first_of_each_pattern(names: Iterable[str]) -> list[str]:
+    """Return one of these experiments for each pattern that they run."""
+    firsts: dict[str, str] = {}
+    for name in names:
+        firsts.setdefault(tomllib.loads(text_of(name))["system"].get("pattern"), name)
+    return list(firsts.values())
+
+
 @pytest.fixture
 def install(monkeypatch):
     """Register a pattern for one test: `install(name, "module:PATTERN")`."""
@@ -272,6 +291,26 @@ def simulate() -> Callable[..., Run]:
         return Run(run_in_simulation(plan_of(text_of(experiment), seed, overrides), None))
 
     return run
+
+
+@pytest.fixture(scope="session")
+def simulated(tmp_path_factory) -> Callable[[str], StoredRun]:
+    """Simulate an experiment, given as TOML or by name, and read its folder as reports do.
+
+    Tests of the same experiment share the folder, so they must not change it.
+    """
+
+    @cache
+    def folder_of(experiment: str) -> Path:
+        return run_in_simulation(plan_of(text_of(experiment)), tmp_path_factory.mktemp("simulated")).folder
+
+    return lambda experiment: read_run(folder_of(experiment))
+
+
+@pytest.fixture
+def shipped(simulated, name: str) -> StoredRun:
+    """The one simulation of the experiment in the test's parameter `name`. All nightly tests of it share this run."""
+    return simulated(name)
 
 
 @pytest.fixture

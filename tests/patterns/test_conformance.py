@@ -63,9 +63,8 @@ def choose_for_processes() -> list[str]:
 @pytest.mark.rows(ci={"name": ["base/microservices"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", SIMULATED)
-def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
-    run = simulate(name)
-    assert run.as_expected, run.why
+def test_an_experiment_ends_as_it_expects_in_simulation(shipped):
+    assert shipped.verdict.as_expected, [shipped.verdict.why, *shipped.verdict.reasons]
 
 
 @pytest.mark.rows(ci={"name": SAMPLE})

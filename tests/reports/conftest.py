@@ -75,22 +75,8 @@ def _with_declared_anomalies(verdict):
 
 
 @pytest.fixture(scope="session")
-def simulated(tmp_path_factory):
-    """Return a function that simulates an experiment, given as TOML or by name, and reads its folder as reports do.
-
-    Tests of the same experiment share the folder, so they must not change it.
-    """
-
-    @cache
-    def folder_of(experiment: str):
-        return run_one(plan_of(text_of(experiment)), tmp_path_factory.mktemp("simulated"), simulate=True).folder
-
-    return lambda experiment: read_run(folder_of(experiment))
-
-
-@pytest.fixture(scope="session")
 def proven(tmp_path_factory):
-    """Return a function like that of `simulated`, which also makes the control runs that prove a failure's causes."""
+    """Like `simulated` (tests/conftest.py), but this also makes the control runs that prove a failure's causes."""
 
     @cache
     def folder_of(experiment: str, *overrides: str):

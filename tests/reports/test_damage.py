@@ -49,14 +49,13 @@ def stored(run):
     return StoredRun(Path(), {}, run.finished.recording, run.finished.verdict, run.finished.metrics)
 
 
-@pytest.mark.rows(ci={"experiment": IN_CI})
+@pytest.mark.rows(ci={"name": IN_CI})
 @pytest.mark.thorough
-@pytest.mark.parametrize("experiment", list(expected_failures()))
-def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
-    run = stored(simulate(experiment))
-    recount = Recount(run.recording)
-    anomalies = found_anomalies(run)
-    if experiment in WITHOUT_DAMAGE:
+@pytest.mark.parametrize("name", list(expected_failures()))
+def test_each_stated_amount_is_what_a_recount_gives(shipped, name):
+    recount = Recount(shipped.recording)
+    anomalies = found_anomalies(shipped)
+    if name in WITHOUT_DAMAGE:
         assert [anomaly.text for anomaly in anomalies] == ["a protocol invariant was violated, but the data is intact"]
         return
 
@@ -68,8 +67,8 @@ def test_each_stated_amount_is_what_a_recount_gives(simulate, experiment):
         else:
             assert anomaly.damage.amount in amounts, anomaly.text
 
-    if "conservation" in run.verdict.violated:
-        *accounts, total = data_comparison(run).rows
+    if "conservation" in shipped.verdict.violated:
+        *accounts, total = data_comparison(shipped).rows
         assert (total.expected, total.found) == (total.start, sum(recount.balances().values()))
         if accounts:  # After a disk is wiped, only the total is known.
             assert sum(row.expected for row in accounts) == total.expected

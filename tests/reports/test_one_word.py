@@ -10,10 +10,10 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.experiment.library import built_in_file, experiment_names
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.pattern_model import PatternExperiment
 from chaosctl.patterns import PATTERNS
 from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.catalogue import catalogue
+from tests.reports.run_files import BUILT_IN
 
 SYNONYMS = [
     ("leaders?", "primary|primaries"),
@@ -36,21 +36,24 @@ def mixed_words(text):
     return [words for words in SYNONYMS if all(has_word(text, word) for word in words)]
 
 
-def _row(name):
-    return pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance)
-
-
-@pytest.mark.parametrize("name", [_row(name) for name in experiment_names()])
-def test_reports_of_a_built_in_experiment_use_one_word_for_one_thing(name, simulated):
-    experiment = load_file(built_in_file(name), catalogue())
+@pytest.mark.thorough
+@pytest.mark.rows(ci={"name": IN_CI})
+@pytest.mark.parametrize("name", BUILT_IN)
+def test_reports_of_a_built_in_experiment_use_one_word_for_one_thing(shipped):
     console = Console(file=io.StringIO(), width=120)
-    if isinstance(experiment, PatternExperiment) and "simulation" in experiment.expect.runtimes:
-        run = simulated(name)
-        screen.render(run, console)
-        full.render(run, console, show_all=True)
-    elif any(fault.target == "leader" for fault in experiment.faults):
-        console.print("n1 (leader)")  # Real servers take too long here, but every report describes such a fault so.
-    text = f"{experiment.description}\n{console.file.getvalue()}"
+    screen.render(shipped, console)
+    full.render(shipped, console, show_all=True)
+    text = f"{shipped.experiment.description}\n{console.file.getvalue()}"
+    assert not mixed_words(text), text
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("name", [name for name in experiment_names() if name not in BUILT_IN])
+def test_the_description_of_an_experiment_with_real_servers_uses_the_words_of_its_report(name):
+    experiment = load_file(built_in_file(name), catalogue())
+    text = experiment.description
+    if any(fault.target == "leader" for fault in experiment.faults):
+        text += "\nn1 (leader)"  # Real servers take too long here, but every report describes such a fault so.
     assert not mixed_words(text), text
 
 

@@ -3,6 +3,7 @@
 A leak is anything besides the seed that affects a run. leaky.py has one variant for each kind.
 """
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -12,11 +13,8 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.search.pool.local import Pool
 from chaosctl.search.replay import replay
-from chaosctl.search.seed_job import SeedJob, plan_of, record_seed
+from chaosctl.search.seed_job import SeedJob, plan_of
 from tests.conftest import EXPERIMENTS, text_of
-
-SAMPLED_EXPERIMENTS = sorted(EXPERIMENTS)[::3]
-"""Every third experiment. Those of one pattern are neighbours, and run mostly the same code."""
 
 pytestmark = pytest.mark.thorough  # Each starts a process.
 
@@ -41,10 +39,22 @@ def test_planted_leak_is_located(leak, words):
     assert words in result.stdout
 
 
+def one_for_each_pattern_and_kind_of_fault():
+    """Yield each experiment with faults that has a pattern or a kind of fault that none before it has."""
+    seen = set()
+    for name in EXPERIMENTS:
+        file = tomllib.loads(text_of(name))
+        if "faults" in file and '["processes"]' not in text_of(name):
+            parts = {file["system"].get("pattern"), *(fault["kind"] for fault in file["faults"])}
+            if not parts <= seen:
+                seen |= parts
+                yield name
+
+
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", [name for name in SAMPLED_EXPERIMENTS if '["processes"]' not in text_of(name)])
-def test_built_in_experiment_is_deterministic(name, tmp_path):
-    assert replay(record_seed(SeedJob(text_of(name), 1), tmp_path).folder).divergence is None
+@pytest.mark.parametrize("name", list(one_for_each_pattern_and_kind_of_fault()))
+def test_built_in_experiment_is_deterministic(shipped):
+    assert replay(shipped.folder).divergence is None
 
 
 def drawn_text(job):

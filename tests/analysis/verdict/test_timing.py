@@ -81,9 +81,9 @@ def failed_checks(verdict):
 
 @pytest.mark.rows(ci={"name": ["paxos/own-value", "two-phase-commit/presume-commit"]})
 @pytest.mark.parametrize("name", BROKEN_EXPERIMENTS)
-def test_timing_never_turns_a_failure_into_a_pass(name):
+def test_timing_never_turns_a_failure_into_a_pass(shipped, name):
     """Other timeouts would give another history, so this judges the same one under other conditions."""
-    plan, recording, verdict = simulate_text(text_of(name))
+    plan, recording, verdict = plan_of(text_of(name)), shipped.recording, shipped.verdict
     variants = [
         with_info(recording, grace=0.0),
         with_info(recording, timeout_advice="Set wait.", short_timeouts=("wait",)),

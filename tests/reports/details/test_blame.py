@@ -13,9 +13,8 @@ from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.summary.summary import summary_of
-from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.errors import BadInput, ExitCode
-from tests.conftest import EXPERIMENTS, plan_of, text_of
+from tests.conftest import EXPERIMENTS, first_of_each_pattern, text_of
 
 FILES = {name: tomllib.loads(text_of(name)) for name in EXPERIMENTS}
 BROKEN = [name for name, file in FILES.items() if file.get("system", {}).get("broken")]
@@ -36,12 +35,11 @@ def names(faults):
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", BROKEN)
-def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, name):
+@pytest.mark.parametrize("name", first_of_each_pattern(BROKEN))
+def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, shipped, name):
     run = proven(name, with_faults(*faults_of(name), HARMLESS | {"target": "n1"}))
     if "harmless" in names(blame_of(run).causes):
-        without = run_in_simulation(plan_of(text_of(name)), None)
-        assert next(iter(failed_checks(run))) not in without.verdict.violated
+        assert next(iter(failed_checks(run))) not in shipped.verdict.violated
 
 
 def test_only_the_needed_fault_is_followed_by_so(proven):

@@ -168,8 +168,8 @@ FIGURES = {
 @pytest.mark.rows(ci=2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", FIGURES)
-def test_diagram_has_the_rows_of_the_textbook_figure(simulated, name):
-    assert_has_rows(rows_as_text(simulated(name)), FIGURES[name])
+def test_diagram_has_the_rows_of_the_textbook_figure(shipped, name):
+    assert_has_rows(rows_as_text(shipped), FIGURES[name])
 
 
 @pytest.mark.thorough
@@ -318,10 +318,9 @@ def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simula
 @pytest.mark.rows(ci={"name": ["bully/slow-leader"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", BUILT_IN)
-def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(simulated, name):
-    run = simulated(name)
-    diagram = diagram_of(run)
-    assert_arrows_are_in_the_log_and_fit(run, diagram)
+def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(shipped):
+    diagram = diagram_of(shipped)
+    assert_arrows_are_in_the_log_and_fit(shipped, diagram)
     for limit in (12, 20, ROWS):
         steps = [step for step, *_ in diagram.rows(limit)]
         # A node also gets its own broadcast, without an arrow. With [cpu], it does so before the other copies leave.

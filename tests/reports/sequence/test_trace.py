@@ -4,11 +4,12 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from chaosctl.analysis.facts.row_order import body_of
 from chaosctl.cli.app import app
-from chaosctl.recording.files.stored_run import read_run
+from chaosctl.recording.files.stored_run import StoredGenerated, read_run
 from chaosctl.reports.sequence.of_run import trace_of
 from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.trace import MAX_ROWS, step_sentence
@@ -23,16 +24,16 @@ BROKEN = [name for name in EXPERIMENTS if "\nbroken = " in text_of(name)]
 chaosctl = partial(CliRunner().invoke, app)
 
 
-def run_as_shrunk(text, *overrides):
-    plan = plan_of(text, seed=1, overrides=[*overrides, "generated.is_shrunk=true"])
-    return read_run(run_in_simulation(plan, Path("results")).folder)
+def as_shrunk(run):
+    return replace(run, experiment=replace(run.experiment, generated=StoredGenerated(is_shrunk=True)))
 
 
 @pytest.mark.thorough
 def test_a_vote_for_a_stale_log_is_shown_with_that_log():
     [mutant] = [each for each in MUTANTS if str(each) == "raft.no-log-check"]
     with installed(mutant):
-        run = run_as_shrunk(mutant.text, *mutant.overrides)
+        plan = plan_of(mutant.text, seed=1, overrides=[*mutant.overrides, "generated.is_shrunk=true"])
+        run = read_run(run_in_simulation(plan, Path("results")).folder)
     cited = {piece.events[0] for piece in run.verdict.checks["leader-completeness"].evidence if piece.events}
     victory = [row for row in run.recording.events if row.id in cited][-1]
     term, last_term, last = (victory.fields[key] for key in ("term", "last_term", "last"))
@@ -52,9 +53,9 @@ def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
 
 @pytest.mark.thorough
 @pytest.mark.rows(ci=2)
-@pytest.mark.parametrize("experiment", BROKEN)
-def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(experiment):
-    run = run_as_shrunk(text_of(experiment))
+@pytest.mark.parametrize("name", BROKEN)
+def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(shipped):
+    run = as_shrunk(shipped)
     trace = trace_of(run)
     if trace is None:
         pytest.skip("the run has no failed check, or is too long")

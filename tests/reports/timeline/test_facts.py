@@ -95,8 +95,8 @@ def simulate_into(folder, experiment, overrides=()):
 @pytest.mark.thorough
 @pytest.mark.rows(ci={"name": SAMPLE})
 @pytest.mark.parametrize("name", BUILT_IN)
-def test_every_line_follows_from_the_files(name, tmp_path):
-    check_every_line(simulate_into(tmp_path, name))
+def test_every_line_follows_from_the_files(shipped):
+    check_every_line(shipped.folder)
 
 
 @pytest.mark.conformance
