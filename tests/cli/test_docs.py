@@ -154,13 +154,17 @@ def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), HOW_TO_UPDATE
 
 
-@pytest.mark.rows(ci={"size": ["short"]})
-@pytest.mark.parametrize("size", ["short", "long"])
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    "table", [table for table in TABLES if table.page.name != "results.zh.md"], ids=lambda table: table.command
+)
+def test_tables_have_the_values_of_their_commands(table):
+    """Another test compares the Chinese tables with the English ones."""
+    assert list(table.written) == table.today(), HOW_TO_UPDATE
+
+
 @pytest.mark.parametrize("table", TABLES, ids=lambda table: table.command)
-def test_tables_match_their_commands(table, size):
-    """`make conformance` compares the values too, which takes minutes."""
-    if size == "long" and table.page.name != "results.zh.md":  # Another test compares that with the English page.
-        assert list(table.written) == table.today(), HOW_TO_UPDATE
+def test_tables_match_their_commands(table):
     options = _options_of_compare(write_tables.arguments(table.command)[1:])
     columns = list_columns(options["experiments"], [], options["vary"] or [])
     printed_metrics = set(options["metrics"])

@@ -26,7 +26,7 @@ class Hardware(NamedTuple):
         return f"link-{self.link_ms}ms-sync-{self.sync_ms}ms"
 
 
-HARDWARE = [Hardware(1, 1), Hardware(0.1, 1), Hardware(10, 1), Hardware(1, 0.1), Hardware(1, 10)]
+HARDWARE = [Hardware(0.1, 1), Hardware(10, 1), Hardware(1, 0.1), Hardware(1, 10)]
 COORDINATED = ("two-phase-commit", "tcc", "saga")
 WITH_MESSAGES = ("transactional-message", "outbox")
 EARLY = ("faults[0].at=200ms", "duration=700ms")

@@ -5,7 +5,6 @@ A broken variant is a subclass of a role with a planted bug. Its `violates` name
 
 import inspect
 import tomllib
-from typing import NamedTuple
 
 import pytest
 
@@ -17,19 +16,14 @@ from tests.conftest import EXPERIMENTS, text_of
 VARIANTS = [(pattern, name) for pattern in PATTERNS for name in load_pattern(pattern).broken]
 
 
-class ExpectedFailure(NamedTuple):
-    experiment: str
-    violates: list[str]
-
-
-def read_expected_failures() -> dict[tuple[str, str], ExpectedFailure]:
-    """Map each (pattern, variant) to its experiment and the checks that must fail there."""
+def read_expected_failures() -> dict[tuple[str, str], list[str]]:
+    """Map each (pattern, variant) to the checks that must fail in its experiment."""
     failures = {}
     for name in sorted(EXPERIMENTS):
         experiment = tomllib.loads(text_of(name))
         system = experiment["system"]
         if "broken" in system:
-            failures[system["pattern"], system["broken"]] = ExpectedFailure(name, experiment["expect"]["violates"])
+            failures[system["pattern"], system["broken"]] = experiment["expect"]["violates"]
     return failures
 
 
@@ -47,15 +41,4 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     assert broken.violates in catalogue().all_checks
     assert broken.violates in (*load_pattern(pattern).checks, "progress")
     assert (pattern, variant) in EXPECTED_FAILURES, f"write tests/experiments/{pattern}/{variant}.toml"
-    assert broken.violates in EXPECTED_FAILURES[pattern, variant].violates
-
-
-@pytest.mark.conformance
-@pytest.mark.parametrize(("pattern", "variant"), sorted(EXPECTED_FAILURES))
-def test_variant_fails_with_other_seeds(pattern, variant, simulate):
-    """test_conformance.py covers the seed in the file."""
-    experiment, violates = EXPECTED_FAILURES[pattern, variant]
-    own_seed = tomllib.loads(text_of(experiment)).get("seed")
-    for seed in sorted({1, 2, 3} - {own_seed}):
-        run = simulate(experiment, seed)
-        assert run.violated >= set(violates), (seed, run.why)
+    assert broken.violates in EXPECTED_FAILURES[pattern, variant]

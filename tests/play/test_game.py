@@ -62,12 +62,11 @@ def random_command(chance, engine):
     )
 
 
-@pytest.mark.rows(ci={"seed": [0], "pattern": list(PATTERNS)[:2]})
+@pytest.mark.rows(ci=2)
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("pattern", PATTERNS)
-def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(pattern, seed):
-    chance = random.Random(f"{pattern} {seed}")
+def test_each_pattern_survives_random_moves_and_its_file_gives_the_same_history(pattern):
+    chance = random.Random(pattern)
     with simulating(pattern) as engine:
         game = engine.game
         painter = Painter(game.plan, game.info)

@@ -46,18 +46,18 @@ def advised_keys(advice):
     return tomli.loads(advice.removeprefix("set ").replace(" and ", "\n"))
 
 
-def check_statement_and_advice(simulate, pattern, fault, seed, *overrides):
+def check_statement_and_advice(simulate, pattern, fault, *overrides):
     """Return whether the fault has missed."""
-    run = simulate(experiment(pattern), seed, [with_faults(fault), *overrides])
+    run = simulate(experiment(pattern), 1, [with_faults(fault), *overrides])
     missed = missed_step(run.finished.recording)
     waited_s = run.metric(METRICS[pattern])
     if missed is None:
-        assert waited_s > OUTAGE_S / 5, f"seed {seed} looks cheap"
+        assert waited_s > OUTAGE_S / 5, "the fault looks cheap"
         return False
-    assert waited_s < OUTAGE_S / 2, f"seed {seed} has caught a transaction"
+    assert waited_s < OUTAGE_S / 2, "the fault has caught a transaction"
 
-    aimed = simulate(experiment(pattern), seed, [with_faults(fault | advised_keys(missed.advice)), *overrides])
-    assert aimed.metric(METRICS[pattern]) > 0.99 * OUTAGE_S, f"seed {seed}: {missed.advice}"
+    aimed = simulate(experiment(pattern), 1, [with_faults(fault | advised_keys(missed.advice)), *overrides])
+    assert aimed.metric(METRICS[pattern]) > 0.99 * OUTAGE_S, missed.advice
     assert missed_step(aimed.finished.recording) is None
     return True
 
@@ -66,8 +66,7 @@ def check_statement_and_advice(simulate, pattern, fault, seed, *overrides):
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("pattern", METRICS)
 def test_a_fault_shows_the_cost_or_gets_advice_that_does(simulate, pattern, fault):
-    for seed in range(10):
-        check_statement_and_advice(simulate, pattern, FAULTS[fault], seed)
+    check_statement_and_advice(simulate, pattern, FAULTS[fault])
 
 
 @pytest.mark.parametrize("fault", ["crash-n1", "pause-n1", "isolate-n1", "crash-all"])
@@ -76,7 +75,7 @@ def test_a_fault_after_the_only_transfer_is_aimed_at_it(simulate, pattern, fault
     node = "n2" if pattern == "transactional-message" else "n1"
     script = with_script(transfer(10) | {"node": node})
 
-    assert check_statement_and_advice(simulate, pattern, FAULTS[fault], 1, "workload={}", script)
+    assert check_statement_and_advice(simulate, pattern, FAULTS[fault], "workload={}", script)
 
 
 def test_a_transfer_that_runs_into_the_end_of_a_fault_was_caught(simulate):

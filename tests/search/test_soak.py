@@ -1,8 +1,8 @@
 """Correct patterns survive random combinations of faults, and broken variants do not.
 
-CI runs 2 seeds of a few patterns: none may fail. Nightly, 70 % must pass, and every rare event must occur. The row
-"long" runs 100 seeds only if 30 do not show that, and "longest" always. `make soak` runs more. The other seeds are
-unknown: a storm with few writes may let none of them succeed.
+CI runs 2 seeds of a few patterns: none may fail. Nightly, 70 % must pass, and every rare event must occur. The other
+seeds are unknown: a storm with few writes may let none of them succeed. The row "long" runs 100 seeds only if 30 do not
+show that. The soak before a release runs many more.
 """
 
 from itertools import product
@@ -20,23 +20,23 @@ from tests.conftest import SHIPPED_PATTERNS
 from tests.mutants.hunt import soak_of
 from tests.patterns.expectations import AUTOMATIC_FAILOVER, EXPECTATIONS
 
-SEED_COUNTS = {"short": (2,), "long": (30, 100), "longest": (100,)}
+SEED_COUNTS = {"short": (2,), "long": (30, 100)}
 
 SEEDS_FOR_RARE_BUGS = {"vote-counter": 100}
 """It needs a duplicated vote within a minority, which one storm in 20 has. So 20 seeds miss it in one of three draws,
 and 100 seeds in one of 170."""
 
 
-@pytest.mark.rows(ci={"size": ["short"]}, rotating={"size": ["longest"]})
+@pytest.mark.rows(ci={"size": ["short"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("pattern", "size"), [*product(SHIPPED_PATTERNS[:2], ["short"]), *product(SHIPPED_PATTERNS, ["long", "longest"])]
+    ("pattern", "size"), [*product(SHIPPED_PATTERNS[:2], ["short"]), *product(SHIPPED_PATTERNS, ["long"])]
 )
 def test_correct_pattern_survives_a_swarm(pattern, size, tmp_path):
     assert_survives_a_swarm(pattern, [], EXPECTATIONS[pattern], size, tmp_path)
 
 
-@pytest.mark.rows(ci={"size": ["short"]}, rotating={"size": ["longest"]})
+@pytest.mark.rows(ci={"size": ["short"]})
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", SEED_COUNTS)
 def test_automatic_failover_survives_a_swarm(size, tmp_path):
@@ -44,12 +44,10 @@ def test_automatic_failover_survives_a_swarm(size, tmp_path):
     assert_survives_a_swarm("primary-backup", without_operator, AUTOMATIC_FAILOVER, size, tmp_path)
 
 
-@pytest.mark.rows(rotating={"size": ["longest"]})
 @pytest.mark.conformance
-@pytest.mark.parametrize("size", ["long", "longest"])
-def test_values_that_merge_lose_no_write_in_a_swarm(size, tmp_path):
+def test_values_that_merge_lose_no_write_in_a_swarm(tmp_path):
     overrides = ["system.options.conflict=siblings", "expect.thresholds=[]"]
-    assert_survives_a_swarm("eventual", overrides, EXPECTATIONS["eventual"], size, tmp_path)
+    assert_survives_a_swarm("eventual", overrides, EXPECTATIONS["eventual"], "long", tmp_path)
 
 
 def assert_survives_a_swarm(pattern, overrides, expected, size, tmp_path):

@@ -25,20 +25,18 @@ RUNS = [
     pytest.param("transactional-message", CRASH, "", id="rare-kind"),
     pytest.param("primary-backup", CRASH, "", id="redirects"),
 ]
-SEEDS = [pytest.param([1], marks=pytest.mark.thorough), pytest.param(range(2, 12), marks=pytest.mark.conformance)]
 
 
-@pytest.mark.parametrize("seeds", SEEDS)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("pattern", "faults", "network"), RUNS)
-def test_the_script_of_the_docs_recounts_a_run(pattern, faults, network, seeds, tmp_path):
+def test_the_script_of_the_docs_recounts_a_run(pattern, faults, network, tmp_path):
     [script] = re.findall(r"### Recount it yourself.*?```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     file = tmp_path / "e.toml"
     workload = 'workload = { rate = 30, timeout = "1s" }'
     file.write_text(f'duration = "2s"\nsystem.pattern = "{pattern}"\n{workload}\n{network}\nfaults = [{faults}]')
-    for seed in seeds:
-        run = chaosctl.run(file, simulate=True, seed=seed, results=tmp_path)
-        command = [sys.executable, "-c", script, str(run.folder), "2", "1"]
-        printed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-        bound_s, availability = map(float, re.findall(r"\d[\d.e-]*", printed))
-        assert bound_s == pytest.approx(run.metrics.find("downtime").upper_bound), seed
-        assert availability == pytest.approx(run.metrics.find("availability").value), seed
+    run = chaosctl.run(file, simulate=True, seed=1, results=tmp_path)
+    command = [sys.executable, "-c", script, str(run.folder), "2", "1"]
+    printed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    bound_s, availability = map(float, re.findall(r"\d[\d.e-]*", printed))
+    assert bound_s == pytest.approx(run.metrics.find("downtime").upper_bound)
+    assert availability == pytest.approx(run.metrics.find("availability").value)

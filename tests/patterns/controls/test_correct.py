@@ -9,9 +9,6 @@ from tests.conftest import SHIPPED_PATTERNS
 from tests.mutants.hunt import aimed_schedules
 from tests.mutants.mutant import failure_names
 
-MORE_SEEDS = {1, 2, 3}
-"""Seeds to run in addition to the one in the file."""
-
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
@@ -21,8 +18,4 @@ def test_correct_pattern_passes_aimed_schedules(pattern, simulate):
         run = simulate(text)
         if failure_names(run.finished.verdict):
             false_alarms[run.finished.plan.experiment.name] = run.why
-        for seed in sorted(MORE_SEEDS - {run.finished.plan.seed}):  # A file's thresholds are for its own seed.
-            run = simulate(text, seed)
-            if run.violated:
-                false_alarms[run.finished.plan.experiment.name, seed] = run.why
     assert not false_alarms

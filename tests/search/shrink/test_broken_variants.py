@@ -19,7 +19,7 @@ from chaosctl.search.seed_job import plan_of as plan_of_job
 from chaosctl.search.shrink import EXPLORATION_WORK, Budget, shrink
 from tests.conftest import plan_of
 
-pytestmark = pytest.mark.conformance
+pytestmark = [pytest.mark.conformance, pytest.mark.xdist_group("found_and_shrunk")]  # One worker shrinks each once.
 
 SAMPLE = [
     "bully/counts-visible",
