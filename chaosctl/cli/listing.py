@@ -20,7 +20,6 @@ from chaosctl.analysis.metrics import METRICS
 from chaosctl.cli.output import print_json, print_text
 from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, stems_that_find
 from chaosctl.experiment import library
-from chaosctl.experiment.renames import rename_notes
 from chaosctl.experiment.suggestions import similar_name, unknown_name_text
 from chaosctl.faults import FAULTS
 from chaosctl.patterns import PATTERNS
@@ -101,7 +100,7 @@ def list_(
         phrase = " ".join([kind, *(name or ())])
         found = _search(phrase, {section.value: catalogue_entries(section) for section in SEARCHED_KINDS})
         sections = "\n\n".join(f"{section}:\n{entry_lines(entries)}" for section, entries in found.items())
-        text = "\n".join([*rename_notes(phrase), sections, *_recommendations(phrase)])
+        text = "\n".join([sections, *_recommendations(phrase)])
     else:
         found = {kind: [find_entry(kind, " ".join(name))] if name else catalogue_entries(kind)}
         text = entry_page(found[kind][0], show_all=show_all) if name else entry_lines(found[kind])
@@ -125,8 +124,6 @@ def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list[
             if entry.name in named or (stems and stems <= stems_that_find(entry.name, entry.text)):
                 found.setdefault(kind, []).append(entry)
     if not found:
-        if notes := rename_notes(phrase):
-            raise BadInput(" ".join(notes))
         closest = similar_name(phrase, [*kinds, *(topic.term for topic in TOPICS), *PATTERNS, *FAULTS, *CHECKS])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
         raise BadInput(f'Nothing mentions "{phrase}". {hint}')

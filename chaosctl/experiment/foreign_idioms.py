@@ -15,7 +15,6 @@ from typing import Any
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import MAX_NODES, Experiment, WorkloadTable
 from chaosctl.experiment.pattern_model import PatternSystem
-from chaosctl.experiment.renames import rename_hint
 from chaosctl.experiment.suggestions import nearest_name, synonym_of, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
@@ -162,7 +161,7 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
                 hint = diagnostics.nested_assignment(("system", "roles"), hint)
             elif table is not roles:
                 hint += " in [system.roles]"
-            problem = f'unknown key "{key}".{rename_hint(key, [role])}'
+            problem = f'unknown key "{key}".'
             diagnostics.add_corrected((*path, key), f"{problem} Write {hint}.", at_key=True)
             diagnostics.written_by_path["system", "roles", role] = (*path, key)
             roles[role] = table.pop(key)
@@ -171,7 +170,7 @@ def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics)
     for key, count in list(roles.items()):
         if key not in pattern.roles and type(count) is int:
             problem = unknown_name_text("role", key, list(pattern.roles))
-            if len(pattern.roles) == 1 and not rename_hint(key, pattern.roles):
+            if len(pattern.roles) == 1:
                 problem = (
                     f"all nodes of {pattern.name} have the same role. Remove `roles`, and set `nodes` to the total."
                 )

@@ -5,10 +5,8 @@ begins with the line `# Start here.`. A name has the form `folder/stem`, where t
 ".toml".
 """
 
-from itertools import product
 from pathlib import Path
 
-from chaosctl.experiment.renames import new_names, now_called
 from chaosctl.experiment.suggestions import similar_name
 from chaosctl.support.errors import BadInput
 
@@ -35,20 +33,7 @@ def find_experiment(name_or_path: str, *, prefers_bounds: bool = False) -> Path:
         raise BadInput.in_file(name_or_path, f"this is a directory. {hint}")
     if name := resolve_name(name_or_path, prefers_bounds=prefers_bounds):
         return built_in_file(name)
-    hint = renamed_experiment_hint(name_or_path) or _no_match_hint(path)
-    raise BadInput.in_file(name_or_path, f"no such file or built-in experiment. {hint}")
-
-
-def renamed_experiment_hint(name: str) -> str:
-    """Return a sentence with the new name of an experiment, which may follow its pattern or variant, or ""."""
-    folder, _, stem = name.removesuffix(".toml").removeprefix("experiments/").partition("/")
-    if names := new_names(f"{folder}/{stem}"):
-        return f"It {now_called(names)}."
-    for new_folder, new_stem in product([folder, *new_names(folder)], [stem, *new_names(stem)]):
-        new_name = f"{new_folder}/{new_stem}" if stem else new_folder
-        if (new_folder, new_stem) != (folder, stem) and resolve_name(new_name):
-            return f"It {now_called([new_name])}."
-    return ""
+    raise BadInput.in_file(name_or_path, f"no such file or built-in experiment. {_no_match_hint(path)}")
 
 
 def resolve_name(name: str, *, prefers_bounds: bool = False) -> str | None:

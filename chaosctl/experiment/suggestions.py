@@ -4,7 +4,6 @@ import difflib
 import os
 from collections.abc import Collection, Iterable, Sequence
 
-from chaosctl.experiment.renames import RENAMES, new_names, rename_hint
 from chaosctl.experiment.values import short_toml_text
 
 MIN_SIMILARITY = 0.65
@@ -25,7 +24,7 @@ SYNONYMS = {
     "two-phase-commit": "2pc xa xa-transaction two-phase 两阶段提交",
     "tcc": "try-confirm-cancel",
     "outbox": "transactional-outbox local-message-table message-table 本地消息表",
-    "transactional-message": "half-message rocketmq mq 消息事务",
+    "transactional-message": "message-transaction half-message rocketmq mq 消息事务",
     "leader-workers": "hot-standby cold-standby standby master-worker master-workers",
     "primary-backup": "master-slave primary-replica leader-follower",
     "orders": "base",
@@ -40,8 +39,8 @@ SYNONYMS = {
     "transaction-manager": "coordinator tm",
     "orchestrator": "coordinator",
     "resource-manager": "participant cohort rm producer consumer sender receiver",
-    "coordinator": "tm",
-    "participant": "cohort rm producer consumer sender receiver",
+    "coordinator": "transaction-manager tm",
+    "participant": "resource-manager cohort rm producer consumer sender receiver",
     "producer": "sender publisher relay",
     "consumer": "receiver subscriber",
     "stock": "inventory consumer",
@@ -60,6 +59,9 @@ SYNONYMS = {
     # Metrics.
     "downtime": "outage outage-time unavailability rto",
     "failover-time": "failover takeover takeover-time election-time",
+    "detection-time": "detect-time",
+    "recovery-after-fault": "recovery-time",
+    "leader-changes": "elections",
     "redeliveries": "duplicates-delivered duplicate-deliveries",
     "availability": "uptime success-rate",
     "lost-writes": "data-loss rpo",
@@ -73,7 +75,8 @@ SYNONYMS = {
     # Checks, broken variants, and stems of experiments.
     "idempotency": "exactly-once",
     "not-idempotent": (
-        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication"
+        "exactly-once idempotency idempotence idempotent idempotent-consumer dedup dedupe deduplicate deduplication "
+        "no-dedup"
     ),
     **dict.fromkeys(("accepts-late-try", "accepts-late-step"), "suspension"),
     "no-fencing": "fence fencing fencing-token fencing-tokens",
@@ -84,6 +87,10 @@ SYNONYMS = {
     "broken": "variant bug",
     "startup_time": "boot-time start-time warm-up",
     "checkpoint_interval": "snapshot-interval",
+    "heartbeat_interval": "heartbeat",
+    "retry_interval": "retry",
+    "max_attempts": "tries",
+    "ttl": "expiry",
     "lag": "replication-lag",
     "kind": "type fault action",
     "target": "node nodes",
@@ -106,7 +113,6 @@ SYNONYMS = {
 """For each of our names, the words that textbooks and other tools use, separated by spaces.
 
 A synonym in a file is still an error, because each thing has only one name. But the error suggests our name.
-Our own former names are in `RENAMES`.
 """
 
 
@@ -118,9 +124,7 @@ def unknown_name_text(noun: str, word: str, names: Sequence[str], key: str = "")
     hint = suggestion(word, names) if names else f" There is no {noun}."
     if key and (name := synonym_of(word, names)):
         hint = f' Write {key} = "{name}".'
-    # A check or a metric has one name everywhere, so its new name is right even if `names` does not offer it.
-    successors = RENAMES[noun].get(word, []) if noun in ("check", "metric") else names
-    return f"unknown {noun} {short_toml_text(word)}.{rename_hint(word, successors) or hint}"
+    return f"unknown {noun} {short_toml_text(word)}.{hint}"
 
 
 def unset_variable_text(name: str) -> str:
@@ -131,8 +135,6 @@ def unset_variable_text(name: str) -> str:
 
 def suggestion(word: str, names: Sequence[str]) -> str:
     """Return a hint with a leading space: the closest name, or else all names if there are few. May be empty."""
-    if hint := rename_hint(word, names):
-        return hint
     closest = nearest_name(word, names)
     if closest is not None:
         return f' Did you mean "{closest}"?'
@@ -220,10 +222,7 @@ def similar_name(word: str, names: Iterable[str]) -> str | None:
 
 
 def synonym_of(word: str, names: Collection[str]) -> str | None:
-    """Return the one of `names` that is our term for `word`, or has replaced it, or None."""
-    for name in new_names(word):
-        if name in names:
-            return name
+    """Return the one of `names` that is our term for `word`, or None."""
     for name, synonyms in SYNONYMS.items():
         if name in names and _normalize(word) in synonyms.split():
             return name

@@ -6,13 +6,11 @@
     replication = "async"    mode = "asynchronous"      a choice that only one key has
 
 A correction counts only if its value is valid for its key. So a hint that a user follows leads to no new error.
-The former name of a key needs no such evidence, because it is no guess.
 """
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from chaosctl.experiment.renames import new_names, rename_hint
 from chaosctl.experiment.suggestions import nearest_name, synonym_of
 from chaosctl.experiment.toml.type_hints import literal_strings
 from chaosctl.experiment.values import toml_text
@@ -47,8 +45,6 @@ class Correction(NamedTuple):
 
     def hint(self, key: str, value: object) -> str:
         """Return the sentence for a file that has `key = value`. After a typo, only the key has to change."""
-        if renamed := rename_hint(key, [self.key]):
-            return renamed.lstrip()
         is_typo = nearest_name(key, [self.key]) and not synonym_of(key, [self.key])
         if is_typo and value == self.value:
             return f'Did you mean "{self.key}"?'
@@ -57,9 +53,6 @@ class Correction(NamedTuple):
 
 def correction_of(key: str, value: object, keys: Keys) -> Correction | None:
     """Return what to write in place of `key = value`, or None if that is not certain."""
-    for name in new_names(key):
-        if name in keys.annotations:
-            return Correction(name, value)
     for correction in _readings(key, value, keys.annotations):
         if keys.accepts(*correction):
             return correction

@@ -15,7 +15,6 @@ from pydantic import ValidationError
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.model import GENERATED, Experiment, Latency
-from chaosctl.experiment.renames import new_names, rename_hint
 from chaosctl.experiment.suggestions import join_names, synonym_of
 from chaosctl.experiment.table import TableModel, TableWithKinds
 from chaosctl.experiment.toml.corrections import Correction, Keys, correction_of
@@ -141,7 +140,7 @@ class KeyCorrector:
     def _move_to_options(self, key: str, correction: Correction, table: TomlTable, path: KeyPath) -> None:
         """Report a key that belongs into the table's `options`, and move it there."""
         hint = self.diagnostics.nested_assignment((*path, "options"), str(correction))
-        problem = f"unknown key {short_toml_text(key)}.{rename_hint(key, [correction.key])}"
+        problem = f"unknown key {short_toml_text(key)}."
         self.diagnostics.add_corrected((*path, key), f"{problem} Write {hint}.", at_key=True)
         # Later errors in the moved value must point to where the file really has it.
         self.diagnostics.written_by_path[*path, "options", correction.key] = (*path, key)
@@ -192,8 +191,8 @@ def correct_misspelt_key(
 def _meant_key(model: type[TableModel], key: str, value: object, table: TomlTable) -> Correction | None:
     """Return the key of this table of which `key` is a misspelling or a synonym."""
     # If the table already has a key, a synonym of that key must mean something else, so we do not suggest it. A typo
-    # or a former name may still mean a key that is present, for example if `--set` was meant to override it.
-    taken = [name for name in table if synonym_of(key, [name]) and name not in new_names(key)]
+    # may still mean a key that is present, for example if `--set` was meant to override it.
+    taken = [name for name in table if synonym_of(key, [name])]
     return correction_of(key, value, _keys_of(model, without=taken))
 
 

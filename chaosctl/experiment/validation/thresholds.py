@@ -18,7 +18,6 @@ from collections.abc import Collection
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable, fault_names
 from chaosctl.experiment.model import SIDES, Threshold
-from chaosctl.experiment.renames import rename_hint
 from chaosctl.experiment.short_forms import BareNumber
 from chaosctl.experiment.suggestions import join_names, nearest_name, synonym_of, unknown_name_text
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -67,8 +66,6 @@ def _unknown_metric_text(scope: Scope, word: str) -> str:
     if word in ERROR_RATES:  # A mere "did you mean" would leave the bound the wrong way round.
         return f'unknown metric "{word}". Limit its complement: for under 1 % of errors, write "availability > 99%".'
     problem = unknown_name_text("metric", word, offered)
-    if rename_hint(word, metrics):
-        return problem
     if any(f"-{name}-" in f"-{word}-" for name in metrics):  # Such as "majority-availability".
         return f"{problem} {SELECTOR_HINT}"
     nearest = nearest_name(word, offered)
