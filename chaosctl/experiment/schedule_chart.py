@@ -97,18 +97,16 @@ def _caption(experiment: Experiment, longest_s: float) -> str:
     subject = f"{system.subject} ({system.broken_variant})" if system.broken_variant else system.subject
 
     workload = experiment.workload
+    counts = [f"{len(system.node_names())} nodes"]
     if workload.script:
-        load = f"{len(workload.script)} scripted operations"
+        counts.append(f"{len(workload.script)} scripted operations")
     elif workload.clients:
-        load = f"{workload.clients} clients"
-    else:
-        load = "clients"
+        counts.append(f"{workload.clients} clients")
 
-    nodes = len(system.node_names())
     duration = duration_text(experiment.duration)
     if longest_s > experiment.duration:
         duration += f" to about {ceil(longest_s / 60)}m, depending on how fast the system fails over and recovers"
-    return f"{experiment.name}: {subject} on {nodes} nodes, {load}, workload for {duration}"
+    return f"{experiment.name}: {subject} on {', '.join(counts)}, workload for {duration}"
 
 
 def _axis(scale: _Scale, glyphs: Glyphs) -> list[str]:

@@ -100,3 +100,9 @@ def test_repeated_fault_is_drawn_to_the_end_of_a_long_run(catalogue):
     """
     drawing = draw_schedule(load(text, catalogue), width=80, glyphs=ASCII)
     assert any(line.startswith("crash") and line.endswith("#") and len(line) >= 79 for line in drawing.splitlines())
+
+
+@pytest.mark.parametrize(("overrides", "counts"), [([], "3 nodes,"), (["workload.clients=4"], "3 nodes, 4 clients,")])
+def test_heading_names_the_clients_only_if_the_file_has_their_number(overrides, counts, catalogue):
+    chart = draw_schedule(load(MINIMAL_EXPERIMENT, catalogue, overrides=overrides), glyphs=ASCII)
+    assert f"{counts} workload" in chart
