@@ -22,7 +22,7 @@ from chaosctl.cli.topics import TOPICS, Topic, experiments_for_term, stems_of, s
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import similar_name, unknown_name_text
 from chaosctl.faults import FAULTS
-from chaosctl.patterns import PATTERNS
+from chaosctl.patterns import PATTERNS, load_pattern
 from chaosctl.runner.workloads import WORKLOADS
 from chaosctl.services.servers import SYSTEMS
 from chaosctl.support.errors import BadInput
@@ -121,7 +121,9 @@ def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list[
     found: dict[str, list[Entry]] = {}
     for kind, entries in catalogue.items():
         for entry in entries:
-            if entry.name in named or (stems and stems <= stems_that_find(entry.name, entry.text)):
+            roles = load_pattern(entry.name).roles if kind == Kind.PATTERNS else ()
+            text = " ".join([entry.text, *roles])
+            if entry.name in named or (stems and stems <= stems_that_find(entry.name, text)):
                 found.setdefault(kind, []).append(entry)
     if not found:
         closest = similar_name(phrase, [*kinds, *(topic.term for topic in TOPICS), *PATTERNS, *FAULTS, *CHECKS])

@@ -189,6 +189,8 @@ def test_every_search_term_names_existing_experiments():
         ("idempotency", "experiments", "tcc/not-idempotent"),
         ("linearizability", "checks", "linearizable"),
         ("dropping packets", "faults", "loss"),
+        ("elections", "patterns", "bully"),
+        ("transaction-manager", "patterns", "two-phase-commit"),
     ],
 )
 def test_search_covers_all_kinds_with_word_forms_and_everyday_words(phrase, kind, name):
