@@ -1,41 +1,48 @@
 """Recognises the idioms of textbooks and of other tools whose replacement is more than one key.
 
     pattern = "cold-standby"      Write pattern = "leader-workers" and options.standby = "cold".
-    limits = { downtime = "1s" }  Remove this, and add ["downtime <= 1s"] to expect.thresholds.
+    kind = "restart"              Write kind = "crash" and duration = "500ms".
 
-Each is an error, because one thing has one name. But its message has the whole replacement, and we change the parsed
-file in the same way, so that the user sees all further errors in the same round. toml/corrections.py has single keys.
+Each is an error, because one thing has one name. Its message has the whole replacement.
+For the mistakes that concern a single key, see toml/unknown_keys.py.
 """
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from math import ceil
 from typing import Any
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.model import MAX_NODES, Experiment, WorkloadTable
 from chaosctl.experiment.pattern_model import PatternSystem
-from chaosctl.experiment.suggestions import nearest_name, synonym_of, unknown_name_text
+from chaosctl.experiment.suggestions import nearest_name, synonym_of
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.positions import KeyPath
-from chaosctl.experiment.validation.options import option_keys
+from chaosctl.experiment.validation.scope import selected_name
 from chaosctl.experiment.values import TomlTable, children, duration_text, parse_duration, toml_assignments, toml_text
 from chaosctl.node.pattern import Pattern
+from chaosctl.node.vocabulary import message_types
 from chaosctl.support.text import shell_argument
+from chaosctl.support.user_code import is_user_file
 
 
-def correct_guesses(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Report and correct, in place, all guesses that do not depend on the pattern."""
+def report_idioms(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Reject the idioms in a parsed file."""
+    name = selected_name(data, "system", "pattern", catalogue.patterns)
+    pattern = catalogue.load_pattern(name) if name else None
     system, faults = data.get("system"), data.get("faults")
-    if isinstance(system, dict):
-        _correct_pattern(system, catalogue, diagnostics)
+    if pattern:
+        _report_safeguards(data["system"], pattern, diagnostics)
+    elif isinstance(system, dict):
+        _report_design(system, catalogue, diagnostics)
     if isinstance(faults, list):
         for number, fault in enumerate(faults):
-            if isinstance(fault, dict):
-                _correct_kind(faults, number, diagnostics)
-                _correct_fault_keys(fault, ("faults", number), catalogue, diagnostics)
-    _correct_thresholds(data, catalogue, diagnostics)
-    _correct_several_runs(data, diagnostics)
+            if isinstance(fault, dict) and fault.get("kind") not in catalogue.faults:
+                _report_kind(faults, number, diagnostics)
+            elif isinstance(fault, dict) and not is_user_file(fault["kind"]):  # The user's fault may have any key.
+                _report_fault_keys(fault, ("faults", number), pattern, diagnostics)
+    _report_limits(data, catalogue, diagnostics)
+    _report_several_runs(data, diagnostics)
 
 
 def _write(keys: TomlTable) -> str:
@@ -49,10 +56,10 @@ TABLES_OF_VARIANTS = ("matrix", "variants", "vary", "compare")
 COUNTS_OF_RUNS = ("seeds", "runs", "repetitions", "iterations", "sweep")
 
 
-def _correct_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
-    """Report and remove the keys that ask for more than one run, like the `matrix` of a CI job."""
+def _report_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
+    """Reject the keys that ask for more than one run, like the `matrix` of a CI job."""
     file = shell_argument(diagnostics.file)
-    for key, value in list(data.items()):
+    for key, value in data.items():
         if key in TABLES_OF_VARIANTS:
             command = _compare_command(file, value)
         elif key in COUNTS_OF_RUNS:
@@ -60,8 +67,7 @@ def _correct_several_runs(data: TomlTable, diagnostics: Diagnostics) -> None:
         else:
             continue
         hint = f"A file describes one run. Remove this key, and run: {command}"
-        diagnostics.add_corrected((key,), f'unknown key "{key}". {hint}', at_key=True)
-        del data[key]
+        diagnostics.reject((key,), f'unknown key "{key}". {hint}')
 
 
 def _compare_command(file: str, matrix: object) -> str:
@@ -93,7 +99,7 @@ def _varied_keys(matrix: object, prefix: str = "") -> Iterator[tuple[str, list[A
             yield f"system.options.{name}", values
 
 
-# Patterns and roles.
+# Patterns.
 
 DESIGNS = {
     "hot-standby": ("leader-workers", "standby", "hot"),
@@ -107,85 +113,36 @@ DESIGNS = {
 """The designs that are a pattern with one option."""
 
 
-def _correct_pattern(system: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+def _report_design(system: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     word = system.get("pattern")
-    if not isinstance(word, str) or word in catalogue.patterns or word.endswith(".py"):
-        return
-    problem = f"unknown pattern {toml_text(word)}."
+    if isinstance(word, str) and (hint := _design_hint(word, system, catalogue)):
+        problem = f"unknown pattern {toml_text(word)}. {hint}."
+        diagnostics.reject(("system", "pattern"), problem, at_key=False)
 
+
+def _design_hint(word: str, system: TomlTable, catalogue: Catalogue) -> str:
     # As in `pattern = "election", algorithm = "lease"`.
     for key, value in system.items():
         if key not in PatternSystem.model_fields and value in catalogue.patterns:
-            diagnostics.add_corrected(("system", "pattern"), f'{problem} Write pattern = "{value}", and remove {key}.')
-            system["pattern"] = system.pop(key)
-            return
+            return f'Write pattern = "{value}", and remove {key}'
 
-    options = system.get("options", {})
-    if (design := nearest_name(word, DESIGNS)) and isinstance(options, dict):
-        name, option, choice = DESIGNS[design]
-        hint = f'Write pattern = "{name}"'
-        if option not in (*system, *options):
-            hint += " and " + diagnostics.nested_assignment(("system", "options"), f'{option} = "{choice}"')
-            system["options"] = options | {option: choice}
-        diagnostics.add_corrected(("system", "pattern"), f"{problem} {hint}.")
-        if option not in (*system, *options):
-            diagnostics.assume(("system", "options"), option)
-        system["pattern"] = name
-    elif meant := nearest_name(word, catalogue.patterns):
-        diagnostics.add_corrected(
-            ("system", "pattern"), unknown_name_text("pattern", word, catalogue.patterns, "pattern")
-        )
-        system["pattern"] = meant
+    design = nearest_name(word, DESIGNS)
+    if design is None:
+        return ""
+    name, option, choice = DESIGNS[design]
+    if option in system or option in dict(children(system.get("options"))):
+        return f'Write pattern = "{name}"'
+    if "options" in system:  # TOML lets no dotted key add to a table that has a header or braces.
+        return f'Write pattern = "{name}", and {option} = "{choice}" in [system.options]'
+    return f'Write pattern = "{name}" and options.{option} = "{choice}"'
 
 
-def correct_roles(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
-    """Report a count of a role that has another name or place, such as `workers = 3`, and move it into `roles`."""
-    roles, options = system.get("roles", {}), option_keys(pattern.options)
-    if not isinstance(roles, dict):
-        return
-    tables: dict[KeyPath, Any] = {
-        ("system", "roles"): roles,
-        ("system", "options"): system.get("options"),
-        ("system",): system,
-    }
-    for path, table in tables.items():
-        for key, count in list(children(table)):
-            if not isinstance(key, str) or type(count) is not int or not 1 <= count <= MAX_NODES:
-                continue
-            is_option = key in options.annotations and options.accepts(key, count)
-            role = _role_meant(key, pattern)
-            if is_option or role is None or role in roles:
-                continue
-            hint = f"{role} = {count}"
-            if table is system:
-                hint = diagnostics.nested_assignment(("system", "roles"), hint)
-            elif table is not roles:
-                hint += " in [system.roles]"
-            problem = f'unknown key "{key}".'
-            diagnostics.add_corrected((*path, key), f"{problem} Write {hint}.", at_key=True)
-            diagnostics.written_by_path["system", "roles", role] = (*path, key)
-            roles[role] = table.pop(key)
-            system["roles"] = roles
-
-    for key, count in list(roles.items()):
-        if key not in pattern.roles and type(count) is int:
-            problem = unknown_name_text("role", key, list(pattern.roles))
-            if len(pattern.roles) == 1:
-                problem = (
-                    f"all nodes of {pattern.name} have the same role. Remove `roles`, and set `nodes` to the total."
-                )
-            elif pattern.failover_group and key.removesuffix("s") in ("standby", "backup"):
-                problem += " A standby has the role of its leader, so count the leader too."
-            diagnostics.add(("system", "roles", key), problem, at_key=True)
-            del roles[key]
-
-
-def correct_safeguards(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
-    """Report a key for a safeguard. If it is off, as with `idempotent = false`, select that broken variant."""
-    known_keys = {*option_keys(pattern.options).annotations, *PatternSystem.model_fields}
+def _report_safeguards(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
+    """Reject a key for a safeguard. If it is off, as with `idempotent = false`, name that broken variant."""
+    known_keys = {*pattern.options.__struct_fields__, *PatternSystem.model_fields}
     tables: dict[KeyPath, Any] = {("system", "options"): system.get("options"), ("system",): system}
     for path, table in tables.items():
-        for key, value in list(children(table)):
+        for key, value in children(table):
             if not isinstance(value, bool) or key in known_keys or "broken" in system:
                 continue
             variant = synonym_of(str(key), pattern.broken) or nearest_name(f"no-{key}", pattern.broken)
@@ -196,15 +153,7 @@ def correct_safeguards(system: TomlTable, pattern: Pattern, diagnostics: Diagnos
             else:
                 place = "" if table is system else " in [system]"
                 hint = f'A bug is a broken variant. Write broken = "{variant}"{place}, and remove {key}.'
-                system["broken"] = variant
-                diagnostics.written_by_path["system", "broken"] = (*path, key)
-            diagnostics.add_corrected((*path, key), f'unknown key "{key}". {hint}', at_key=True)
-            del table[key]
-
-
-def _role_meant(key: str, pattern: Pattern) -> str | None:
-    word = key.replace("_", "-").removesuffix("s")
-    return word if word in pattern.roles else synonym_of(word, pattern.roles)
+            diagnostics.reject((*path, key), f'unknown key "{key}". {hint}')
 
 
 # Faults.
@@ -218,43 +167,36 @@ KINDS_WITH_KEYS: dict[str, TomlTable] = {
     "rolling-restart": {"kind": "crash", "target": "each", "every": "1s", "duration": "500ms"},
     "isolate": {"kind": "partition", "shape": "isolate"},
     "blackhole": {"kind": "partition", "shape": "isolate"},
-    "slow-disk": {"kind": "disk", "mode": "slow"},
+    "slow-disk": {"kind": "disk", "mode": "slow", "sync": "50ms"},
     "disk-full": {"kind": "disk", "mode": "full"},
-    "promote": {"kind": "operator", "command": "promote"},
 }
 """The faults that are one of our kinds with further keys."""
 
 
-def _correct_kind(faults: list[Any], number: int, diagnostics: Diagnostics) -> None:
+def _report_kind(faults: list[Any], number: int, diagnostics: Diagnostics) -> None:
     fault = faults[number]
     key = _written_key(fault, "kind")
     word = str(fault.get(key)).replace("_", "-")
-    path: KeyPath = ("faults", number, key)
     problem = f'unknown fault "{word}".'
 
     for earlier in reversed(range(number)):
         if length := _length_until(faults[earlier], fault, ENDING_KINDS.get(word)):
             hint = f'Write duration = "{length}" in faults[{earlier}], and remove this fault.'
-            diagnostics.add_corrected(path, f"{problem} {hint}")
-            diagnostics.assume(("faults",), number)
-            fault.clear()
-            fault |= {"kind": "crash", "target": "all"}  # Any valid fault, so that later ones keep their place.
+            diagnostics.reject(("faults", number), f"{problem} {hint}", ("faults", earlier, "duration"))
             return
 
     if word in KINDS_WITH_KEYS:
-        del fault[key]
         keys = {name: value for name, value in KINDS_WITH_KEYS[word].items() if _written_key(fault, name) not in fault}
+        keys = {"kind": KINDS_WITH_KEYS[word]["kind"]} | keys
         if "restart_after" in fault:
             keys.pop("duration", None)
         removal = ""
-        if word == "rolling-restart" and fault.get("target") != "each":  # Any other target crashes its nodes at once.
+        target_key = _written_key(fault, "target")
+        if word == "rolling-restart" and fault.get(target_key, "each") != "each":  # It would crash its nodes at once.
             keys["target"] = "each"
-            target_key = _written_key(fault, "target")
-            if fault.pop(target_key, None) is not None:
-                removal = f", in place of your `{target_key}`"
-        diagnostics.add_corrected(path, f"{problem} {_write(keys)}{removal}.")
-        diagnostics.assume(("faults", number), *keys)
-        fault |= keys
+            removal = f", in place of your `{target_key}`"
+        meant = [("faults", number, name) for name in keys]
+        diagnostics.reject(("faults", number, key), f"{problem} {_write(keys)}{removal}.", *meant, at_key=False)
 
 
 def _length_until(fault: object, ending: TomlTable, kind: str | None) -> str:
@@ -288,39 +230,32 @@ def _value_of(table: TomlTable, key: str) -> object:
     return table.get(_written_key(table, key))
 
 
-def _correct_fault_keys(fault: TomlTable, path: KeyPath, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    if not nearest_name(str(_value_of(fault, "kind")), catalogue.faults):
-        return  # A fault of the user may have any key.
-    for key in list(fault):
-        if key not in fault or not (replacement := _replacement_of(key, fault)):
-            continue
-        hint = _write(replacement)
-        if "shape" in replacement and fault.pop("groups", None):
-            hint += ", and remove groups"
-        problem = f"chaosctl has another form for this. {hint}."
-        diagnostics.add_corrected((*path, key), problem, at_key=True)
-        for name in replacement.keys() - fault.keys():
-            diagnostics.misspelling_by_path[*path, name] = key
-        del fault[key]
-        fault |= replacement
+def _report_fault_keys(fault: TomlTable, path: KeyPath, pattern: Pattern | None, diagnostics: Diagnostics) -> None:
+    for key in fault:
+        if replacement := _replacement_of(key, fault, pattern):
+            removal = ", and remove groups" if "shape" in replacement else ""
+            if key == "count":
+                removal = ", in place of your `target`"
+            problem = f"chaosctl has another form for this. {_write(replacement)}{removal}."
+            diagnostics.reject((*path, key), problem, *((*path, name) for name in replacement))
 
     if _time_between(None, fault.get("until")):  # Other keys already say when this fault ends.
         problem = "cannot be a time. Remove it: `duration` ends a fault, and `count` limits its repetitions."
-        diagnostics.add_corrected((*path, "until"), problem, at_key=True)
-        del fault["until"]
+        diagnostics.reject((*path, "until"), problem)
 
 
-def _replacement_of(key: str, fault: TomlTable) -> TomlTable:
+def _replacement_of(key: str, fault: TomlTable, pattern: Pattern | None) -> TomlTable:
     """Return the keys that say what this key of a fault means in other tools, or an empty table."""
     match key.replace("-", "_"), fault[key], fault:
         case "end" | "until" | "heal_at" | "restart_at" | "end_at", str(end), _:
             return _ending_at(end, fault)
         case "on" | "on_message" | "trigger" | "when", str(message), _ if not _time_between(None, message):
-            return {"when": {"message": message}}
+            is_message = pattern is None or message in message_types(tuple(pattern.roles.values()))
+            return {"when": {"message": message}} if is_message else {}
         case "count", int(count), {"target": str(target)} if 1 <= count <= MAX_NODES and not _repeats(fault):
-            return _some_of(target, count)
+            return _some_of(target, count, pattern)
         case "target", {"random": str(role), "count": int(count)}, _ if 1 <= count <= MAX_NODES:
-            return _some_of(role, count)
+            return _some_of(role, count, pattern)
         case (("direction" | "one_way" | "oneway"), str() | True as direction, {"groups": [first, second]}):
             return _one_way(direction, first, second)
     return {}
@@ -341,9 +276,11 @@ def _repeats(fault: TomlTable) -> bool:
     return any(_value_of(fault, key) for key in ("every", "when", "on"))
 
 
-def _some_of(target: str, count: int) -> TomlTable:
+def _some_of(target: str, count: int, pattern: Pattern | None) -> TomlTable:
     """Return the target for so many nodes of a role. Beside a single node, a count must mean repetitions."""
     if target in ("leader", "primary", "coordinator", "all", "each") or target[-1:].isdigit():
+        return {}
+    if pattern and pattern.target_words.get(target, target) not in (*pattern.roles, "random", "follower"):
         return {}
     one = target if target in ("random", "follower") else {"random": target}
     return {"target": one if count == 1 else [one] * count}
@@ -361,74 +298,23 @@ def _one_way(direction: object, first: object, second: object) -> TomlTable:
 
 TABLES_OF_LIMITS = ("thresholds", "threshold", "limits", "assert", "assertions", "slo", "slos")
 
-HIGHER_IS_BETTER = ("availability", "throughput", "query-accuracy", "operations")
-
-K6_BOUND = re.compile(
-    r"\s*(?:p\((?P<percentile>\d+)\)|rate|count|value)?\s*(?P<operator>[<>]=?|==)\s*(?P<bound>\S+)\s*"
+LIMITS_HINT = (
+    "thresholds have another form. Remove this, and list them in [expect], "
+    'as in thresholds = ["downtime < 500ms", "availability >= 99%"].'
 )
 
 
-def _correct_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Move limits such as `max_downtime = "2s"` into `expect.thresholds`, from a table of their own or `[expect]`."""
-    expect = data.get("expect", {})
-    if not isinstance(expect, dict):
-        return
-    found: dict[KeyPath, object] = {(key,): data[key] for key in TABLES_OF_LIMITS if key in data}
-    for key, value in expect.items():
-        if key == "thresholds" and isinstance(value, dict) and "metric" not in value:
-            found["expect", key] = value
-        elif key not in ("thresholds", "verdict", "violates", "checks"):
-            found["expect", key] = {key: value}
-
-    has_header = any(re.match(r"\s*(\[expect\]|expect\s*=)", line) for line in diagnostics.lines)  # No dotted key then.
-    for path, limits in found.items():
-        thresholds = _as_thresholds(limits, catalogue.dimensions_by_metric())
-        if not thresholds and len(path) > 1:
-            continue  # Any other key of [expect].
-        del (expect if len(path) > 1 else data)[str(path[-1])]
-        place = "thresholds in [expect]" if has_header else "expect.thresholds at the top of the file"
-        hint = f'List them as {place}, such as ["downtime < 500ms"].'
-        if thresholds:
-            hint = f"Remove this, and add {toml_text(thresholds)} to {place}."
-        diagnostics.add_corrected(path, f"thresholds have another form. {hint}", at_key=True)
-
-        known = expect.setdefault("thresholds", [])
-        if isinstance(known, list):
-            for threshold in thresholds:
-                diagnostics.written_by_path["expect", "thresholds", len(known)] = path
-                known.append(threshold)
-        data["expect"] = expect
-
-
-def _as_thresholds(limits: object, metrics: Collection[str]) -> list[object]:
-    """Return limits in our form, or an empty list unless the meaning of each one is certain."""
-    if isinstance(limits, list):
-        return list(limits)
-    thresholds: list[object] = []
-    for key, value in children(limits):
-        for bound in value if isinstance(value, list) else [value]:
-            thresholds.append(_threshold_text(str(key), bound, metrics))
-    return thresholds if all(thresholds) else []
-
-
-def _threshold_text(key: str, bound: object, metrics: Collection[str]) -> str:
-    """Return "downtime <= 2s" for `max_downtime = "2s"`, or "" if the key names no metric."""
-    name, operator = key.replace("_", "-"), ""
-    prefix, _, rest = name.partition("-")
-    if prefix == "no" and bound is True:
-        name, operator, bound = rest, "==", 0
-    elif prefix in ("min", "max"):
-        name, operator = rest, {"min": ">=", "max": "<="}[prefix]
-
-    if isinstance(bound, str) and (k6 := K6_BOUND.fullmatch(bound)):
-        operator, bound = k6["operator"], k6["bound"]
-        if k6["percentile"]:
-            name = f"latency-p{k6['percentile']}"
-            bound = f"{bound}ms" if bound[-1].isdigit() else bound
-
-    metric = nearest_name(name, metrics)
-    if metric is None or type(bound) not in (str, int, float):
-        return ""
-    if not operator:
-        operator = ">=" if metric in HIGHER_IS_BETTER else "<="
-    return f"{metric} {operator} {bound}"
+def _report_limits(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Reject limits such as `max_downtime = "2s"`, in a table of their own or in `[expect]`."""
+    for key in TABLES_OF_LIMITS:
+        is_only_misplaced = key == "thresholds" and isinstance(data.get(key), list)
+        if key in data and not is_only_misplaced:
+            diagnostics.reject((key,), LIMITS_HINT)
+    for name, value in children(data.get("expect")):
+        if isinstance(value, dict):
+            is_limit = name in TABLES_OF_LIMITS and "metric" not in value
+        else:
+            metric = re.sub(r"^(min|max|no)-", "", str(name).replace("_", "-"))
+            is_limit = metric in catalogue.dimensions_by_metric()
+        if is_limit:
+            diagnostics.reject(("expect", name), LIMITS_HINT)

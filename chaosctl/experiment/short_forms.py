@@ -36,7 +36,7 @@ class BareNumber(float):
     """A bound that a text has without a unit. In k6, "latency < 500" means milliseconds, so we never guess one."""
 
 
-def write_out_thresholds(data: TomlTable) -> None:
+def write_out_thresholds(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Replace each threshold that is a valid text by its table. `convert_thresholds` reports the other texts."""
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
@@ -45,6 +45,8 @@ def write_out_thresholds(data: TomlTable) -> None:
     for number, text in enumerate(thresholds):
         if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text)):
             thresholds[number] = _threshold_table(parts)
+            path = ("expect", "thresholds", number)
+            diagnostics.written_by_path |= {(*path, key): path for key in thresholds[number]}
 
 
 def _threshold_table(parts: re.Match[str]) -> TomlTable:
@@ -86,7 +88,7 @@ def write_out_targets(data: TomlTable, pattern: Pattern) -> None:
     _replace_words(network.get("links"), words)
 
 
-def write_out_role_names(system: TomlTable, pattern: Pattern) -> None:
+def write_out_role_names(system: TomlTable, pattern: Pattern, diagnostics: Diagnostics) -> None:
     """Replace the `target_words` in `roles`, so that one file can place the participants of several patterns."""
     roles = system.get("roles")
     if not isinstance(roles, dict):
@@ -94,6 +96,7 @@ def write_out_role_names(system: TomlTable, pattern: Pattern) -> None:
     for word, role in pattern.target_words.items():
         if word in roles and role in pattern.roles and role not in roles:
             roles[role] = roles.pop(word)
+            diagnostics.written_by_path["system", "roles", role] = ("system", "roles", word)
 
 
 def _replace_words(value: object, words: Mapping[str, str]) -> object:
@@ -130,6 +133,8 @@ def write_out_role_counts(system: TomlTable, pattern: Pattern, diagnostics: Diag
     if placement := _place_counts(pattern, nodes, counts, listed):
         system.setdefault("nodes", size)
         roles |= placement
+    elif roles.keys() - pattern.roles.keys():
+        return  # An unknown role has an error of its own, and may be the one that is lacking.
     elif size:
         diagnostics.add(("system", "nodes"), f"does not match the role counts. Write nodes = {size}.")
     else:

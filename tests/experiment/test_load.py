@@ -112,19 +112,19 @@ def test_a_command_may_send_any_message(catalogue):
 # Each mistake is reported, and only once.
 
 
-def test_misspelt_kind_hides_no_other_error(catalogue):
-    text = write_experiment(faults=[{"kind": "crahs", "target": "leadr", "restart_after": 2, "radius": 3}])
-    assert set(find_error_paths(text, catalogue)) == {
-        "faults[0].kind",
-        "faults[0].target",
-        "faults[0].restart_after",
-        "faults[0].radius",
-    }
+def test_misspelt_kind_hides_no_error_in_the_keys_of_all_faults(catalogue):
+    text = write_experiment(faults=[{"kind": "crahs", "target": "leadr", "at": 2, "restart_after": "1s"}])
+    assert find_error_paths(text, catalogue) == ["faults[0].kind", "faults[0].target", "faults[0].at"]
 
 
-def test_misspelt_pattern_hides_no_option_error(catalogue):
-    text = write_experiment("toy-elections", system={"options": {"heartbeat_interval": "fast"}})
-    assert find_error_paths(text, catalogue) == ["system.pattern", "system.options.heartbeat_interval"]
+def test_misspelt_pattern_hides_no_error_that_any_pattern_would_have(catalogue):
+    text = write_experiment("toy-elections", system={"nodes": "x", "options": {"heartbeat_interval": "fast"}})
+    assert find_error_paths(text, catalogue) == ["system.pattern", "system.nodes"]
+
+
+def test_fault_that_is_no_table_does_not_shift_the_errors_of_later_ones(catalogue):
+    text = write_experiment(faults=["crash", {"kind": "crash", "target": "n9"}])
+    assert find_error_paths(text, catalogue) == ["faults[0]", "faults[1].target"]
 
 
 def test_invalid_nodes_cause_no_target_errors(catalogue):

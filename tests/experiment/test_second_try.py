@@ -17,6 +17,9 @@ from tests.conftest import SHORT_PAXOS, plan_of
 
 HEAD = 'name = "x"\nduration = "2s"\n[system]\n'
 
+MAX_ROUNDS = 3
+"""The options of a pattern are known only once its name is right, so corrections may take two rounds."""
+
 
 def errors_of(text):
     with pytest.raises(BadInput) as raised:
@@ -25,20 +28,26 @@ def errors_of(text):
 
 
 def follow(text):
-    """Return the file after one round in which a user does what each message says, and nothing else."""
-    lines = text.splitlines()
-    top = []
-    for error in errors_of(text):
-        if written := re.search(r"Write (.*?)(?:, and remove (\w+))?\.$", error.what):
-            lines[error.line - 1] = written[1].replace(" and ", "\n")
-            lines = ["" if line.startswith(f"{written[2]} =") else line for line in lines]
-        elif added := re.search(r"Remove this, and add (.*) to expect.thresholds at the top", error.what):
-            lines[error.line - 1] = ""
-            top.append(f"expect.thresholds = {added[1]}")
-        else:
-            wrong, right = re.search(r'unknown [\w ]+ "(.*?)"\. Did you mean "(.*)"\?', error.what).groups()
-            lines[error.line - 1] = lines[error.line - 1].replace(wrong, right)
-    return "\n".join([*top, *lines])
+    """Return the experiment after a user has followed the hints. No line that a hint offers may be rejected."""
+    offered = set()
+    for _ in range(MAX_ROUNDS):
+        try:
+            return load(text, catalogue())
+        except BadInput as rejection:
+            errors = rejection.diagnostics
+        lines = text.splitlines()
+        assert offered.isdisjoint(lines[error.line - 1] for error in errors)
+        for error in errors:
+            if written := re.search(r"Write (.*?)(?:, and remove (\w+))?\.$", error.what):
+                offered.update(written[1].split(" and "))
+                lines[error.line - 1] = written[1].replace(" and ", "\n")
+                lines = ["" if line.startswith(f"{written[2]} =") else line for line in lines]
+            elif meant := re.search(r'unknown [\w ]+ "(.*?)"\..* Did you mean "(.*)"\?', error.what):
+                lines[error.line - 1] = lines[error.line - 1].replace(*meant.groups())
+            elif option := re.search(r'unknown key "(.*?)"\. Did you mean "(.*)" in \[system.options]', error.what):
+                lines[error.line - 1] = lines[error.line - 1].replace(option[1], f"options.{option[2]}")
+        text = "\n".join(lines)
+    pytest.fail(f"still invalid: {errors}")
 
 
 def system(keys):
@@ -95,22 +104,23 @@ MEANINGS = [
     (fault(ONE_WAY.replace('shape = "one-way"', "one_way = true")), fault(ONE_WAY)),
     (fault('kind = "crash"; on = "vote"', "xa"), fault('kind = "crash"; when.message = "vote"', "two-phase-commit")),
     (
-        top("limits = { availability = 0.9, no_lost_writes = true }"),
-        top('expect.thresholds = ["availability >= 90%", "lost-writes == 0"]'),
-    ),
-    (top('thresholds.latency = ["p(95)<400"]'), top('expect.thresholds = ["latency-p95 < 400ms"]')),
-    (
         'expect.thresholds = ["takeover-time < 1s"]\n' + fault(GROUPS),
         'expect.thresholds = ["failover-time < 1s"]\n' + fault(GROUPS),
     ),
-    (top('expect.max_downtime = "1s"'), top('expect.thresholds = ["downtime <= 1s"]')),
+    (
+        system('pattern = "raft"; options.heartbeat = "20ms"'),
+        system('pattern = "raft"; options.heartbeat_interval = "20ms"'),
+    ),
+    (system('pattern = "outbox"; tries = 2'), system('pattern = "outbox"; options.max_attempts = 2')),
+    (fault('kind = "slow-disk"; target = "n1"'), fault('kind = "disk"; target = "n1"; mode = "slow"; sync = "50ms"')),
+    (fault('kind = "disk-full"; target = "n1"'), fault('kind = "disk"; target = "n1"; mode = "full"')),
     (top('expect.thresholds = ["outage < 1s"]'), top('expect.thresholds = ["downtime < 1s"]')),
 ]
 
 
 @pytest.mark.parametrize(("guess", "meaning"), MEANINGS, ids=range(len(MEANINGS)))
-def test_one_round_of_hints_gives_the_experiment_that_was_meant(guess, meaning):
-    assert dump(load(follow(guess), catalogue())) == dump(load(meaning, catalogue()))
+def test_the_hints_lead_to_the_experiment_that_was_meant(guess, meaning):
+    assert dump(follow(guess)) == dump(load(meaning, catalogue()))
 
 
 @pytest.mark.parametrize("pattern", ["raft", "outbox", "tcc", "leader-workers"])
@@ -170,6 +180,7 @@ def test_a_restart_after_a_crash_becomes_its_duration():
             'expect.thresholds = ["siblings < 2"]\nworkload.kind = "set"\n' + system('pattern = "eventual"'),
             "with key-value",
         ),
+        (fault('kind = "crash"; target = "n1"; on = "nothing"'), "Valid: kind, target"),
         (top("seeds = 10"), "--seeds 10"),
         (top('expect.thresholds = ["error-rate < 1%"]'), "availability > 99%"),
         (system('pattern = "lease"; options.zzz = 1'), "chaosctl list patterns lease"),

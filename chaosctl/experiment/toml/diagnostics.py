@@ -29,49 +29,51 @@ class Diagnostics:
         self.positions = Positions()
         self.override_by_path: Mapping[KeyPath, str] = {}
         """The `--set` argument that set each path."""
-        self.misspelling_by_path: dict[KeyPath, str] = {}
-        """The spelling in the file of each misspelt key, by its corrected path."""
         self.written_by_path: dict[KeyPath, KeyPath] = {}
-        """Where the file has each table that the loader has moved, by its new path."""
+        """Where the file has each short form that the loader has written out, by its new path."""
         self.inherited_places: dict[KeyPath, Diagnostic] = {}
         """The results of `place_of` in the file that this one names as its `application`."""
         self.default_paths: set[KeyPath] = set()
         """The keys that the loader has filled in with the defaults of the subject."""
-        self._assumed_paths: set[KeyPath] = set()
-        self._hidden_count = 0
-        self._errors: list[Diagnostic] = []
-        self._path_by_index: dict[int, KeyPath] = {}
-        """The path of each error that has one, by its index in `_errors`."""
+        self._errors: list[tuple[KeyPath, Diagnostic]] = []
+        """Each error with its path, which is empty if it has none."""
+        self._skipped_paths: set[KeyPath] = set()
         self._error_paths: set[KeyPath] = set()
         """The paths that have an error, such as ("faults", 0, "kind")."""
         self._ancestors_of_errors: set[KeyPath] = set()
         """The tables and lists that contain those paths, such as ("faults", 0) and ("faults",)."""
 
     def __len__(self) -> int:
-        return len(self._errors) + self._hidden_count
+        return len(self._errors)
 
     def add(self, path: KeyPath, message: str, *, at_key: bool = False) -> None:
         """Report an error at the value of `path`, or with `at_key` at its key.
 
         If the file does not contain the path, the error points to the closest enclosing table.
         """
-        self.add_corrected(path, message, at_key=at_key)
-        if path:
-            self._error_paths.add(path)
-            self._ancestors_of_errors.update(_prefixes(path[:-1]))
+        if not self.is_skipped(path):
+            self._errors.append((path, self._diagnostic_at_path(path, message, at_key=at_key)))
+            self._mark_invalid(path)
 
-    def add_corrected(self, path: KeyPath, message: str, *, at_key: bool = False) -> None:
-        """Report an error that the caller corrects as its message says. It then hides nothing from later checks."""
-        if self._assumed_paths.intersection(_prefixes(path)):
-            self._hidden_count += 1
+    def reject(self, path: KeyPath, message: str, *meant: KeyPath, at_key: bool = True) -> None:
+        """Report a key whose value the loader must skip. `meant` are the keys that the user should write instead.
+
+        Those that the file lacks count as invalid too. So they are not reported as missing, and no check relies on
+        their defaults.
+        """
+        if self.is_skipped(path):
             return
-        self._path_by_index[len(self._errors)] = path
-        self._errors.append(self._diagnostic_at_path(path, message, at_key=at_key))
+        lacking = {each for each in meant if not self.is_written(each)}
+        if lacking:
+            self._errors = [(place, error) for place, error in self._errors if lacking.isdisjoint(_prefixes(place))]
+        self.add(path, message, at_key=at_key)
+        for each in (path, *lacking):
+            self._skipped_paths.add(self.as_written(each))
+            self._mark_invalid(each)
 
-    def assume(self, table: KeyPath, *keys: str | int) -> None:
-        """Hide further errors at these keys, because a correction has set them, and the user's file lacks them."""
-        assert self._errors, "the correction is reported, so the file stays invalid"
-        self._assumed_paths.update((*table, key) for key in keys)
+    def is_skipped(self, path: KeyPath) -> bool:
+        """Return whether `reject` has ruled out this key, or a table that holds it."""
+        return not self._skipped_paths.isdisjoint(_prefixes(self.as_written(path)))
 
     def is_written(self, path: KeyPath) -> bool:
         """Return whether the file or `--set` gives this key."""
@@ -80,28 +82,22 @@ class Diagnostics:
 
     def add_note(self, table: KeyPath, note: str) -> None:
         """Add a line below the last error within a table, if it has any."""
-        within = [self._errors[index] for index, path in self._path_by_index.items() if table in _prefixes(path)]
+        within = [error for path, error in self._errors if table in _prefixes(path)]
         if within:
             last = sorted(within, key=lambda error: (error.line, error.column))[-1]
-            self._errors = [replace(error, note=note) if error == last else error for error in self._errors]
+            self._errors = [(path, replace(each, note=note) if each == last else each) for path, each in self._errors]
 
     def add_at(self, span: Span, message: str) -> None:
         """Report an error that has a position but no key, such as a syntax error."""
-        self._errors.append(self._diagnostic_at_span(span, "", message))
+        self._errors.append(((), self._diagnostic_at_span(span, "", message)))
 
     def add_in_other_file(self, diagnostic: Diagnostic) -> None:
         """Report an error in a file that the experiment names."""
-        self._errors.append(diagnostic)
+        self._errors.append(((), diagnostic))
 
     def place_of(self, path: KeyPath) -> Diagnostic:
         """Return where a key is, for an error that shows only later."""
         return self.inherited_places.get(path) or self._diagnostic_at_path(path, "", at_key=True)
-
-    def nested_assignment(self, table: KeyPath, assignment: str) -> str:
-        """Return how to add a key to an inner table from its parent. TOML allows a dotted key only if it is new."""
-        if table in self.positions.keys:
-            return f"{assignment} in [{path_text(table)}]"
-        return f"{table[-1]}.{assignment}"
 
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""
@@ -109,23 +105,27 @@ class Diagnostics:
         return has_error_below or any(prefix in self._error_paths for prefix in _prefixes(path))
 
     def as_written(self, path: KeyPath) -> KeyPath:
-        """Return a path as the file has it: with its misspelt keys, and before the loader moved a table."""
-        spelt = tuple(self.misspelling_by_path.get(path[: number + 1], part) for number, part in enumerate(path))
+        """Return a path as the file has it: before the loader wrote out a short form."""
         for prefix in _prefixes(path):
             if prefix in self.written_by_path:
-                return (*self.written_by_path[prefix], *spelt[len(prefix) :])
-        return spelt
+                return (*self.written_by_path[prefix], *path[len(prefix) :])
+        return path
 
     def raise_if_any(self) -> None:
         """Raise BadInput with all errors in file order, if there are any."""
         if not self._errors:
             return
-        distinct_errors = dict.fromkeys(self._errors)
+        distinct_errors = dict.fromkeys(error for _, error in self._errors)
         diagnostics = sorted(distinct_errors, key=lambda error: (error.line, error.column))
         if len(diagnostics) > MAX_DIAGNOSTICS:
             summary = diagnostic_without_line(self.file, f"and {len(diagnostics) - MAX_DIAGNOSTICS} more errors")
             diagnostics = [*diagnostics[:MAX_DIAGNOSTICS], summary]
         raise BadInput(diagnostics)
+
+    def _mark_invalid(self, path: KeyPath) -> None:
+        if path:
+            self._error_paths.add(path)
+            self._ancestors_of_errors.update(_prefixes(path[:-1]))
 
     def _diagnostic_at_path(self, path: KeyPath, message: str, *, at_key: bool) -> Diagnostic:
         if message and path in self.default_paths and not self.is_written(path):
@@ -163,11 +163,8 @@ class Diagnostics:
             wants_key = at_key and prefix == path
             if not wants_key and prefix in self.positions.values:
                 return self.positions.values[prefix]
-            # A file that has [faults] in place of [[faults]] has no index in its paths.
-            without_indexes = tuple(part for part in prefix if isinstance(part, str))
-            span = self.positions.keys.get(prefix) or self.positions.keys.get(without_indexes)
-            if span is not None:
-                return span
+            if prefix in self.positions.keys:
+                return self.positions.keys[prefix]
         return None
 
     def _override_of(self, path: KeyPath) -> str | None:

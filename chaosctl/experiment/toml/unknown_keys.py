@@ -1,29 +1,31 @@
-"""Reports the unknown keys of a table, and corrects or removes them before pydantic sees the table.
+"""Reports the unknown keys of a file, and says what the user probably meant.
 
-The messages say what the user probably meant:
+    system.nods: unknown key "nods". Did you mean "nodes"?
+    system.options.broken: unknown option "broken". It belongs to [system].
 
-    workload.duration: unknown key "duration". It belongs to the top of the file, above the first [table], ...
+One rule finds the place of a key in the wrong table: it belongs to the nearest table whose model declares it.
 
-Each mistake is reported once. The key in this example is not also reported as missing at the top of the file.
+The value of an unknown key is never read, and the key that was meant counts as invalid. So `nods = 5` gives one error,
+and no second one about the target "n5".
 """
 
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
+from functools import cached_property
 
 from pydantic import ValidationError
+from pydantic.fields import FieldInfo
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.model import GENERATED, Experiment, Latency
 from chaosctl.experiment.suggestions import join_names, synonym_of
 from chaosctl.experiment.table import TableModel, TableWithKinds
-from chaosctl.experiment.toml.corrections import Correction, Keys, correction_of
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.fields import convert_to_field_type, fields_by_key, is_table
+from chaosctl.experiment.toml.guesses import Guess, Keys, guess_key
 from chaosctl.experiment.toml.positions import KeyPath, path_text
 from chaosctl.experiment.toml.type_hints import dict_value_type, list_item_type, union_members
-from chaosctl.experiment.validation.options import option_keys
-from chaosctl.experiment.values import TomlTable, short_toml_text
+from chaosctl.experiment.values import TomlTable, children, short_toml_text
 
 COMMON_KEYS = (
     *("system", "faults", "expect", "workload", "pattern", "nodes", "roles", "thresholds", "kind", "target", "groups"),
@@ -31,182 +33,206 @@ COMMON_KEYS = (
 )
 """The keys that come first when an error lists the valid keys of a table."""
 
-_TOP_LEVEL = ""
-"""The name of the table that holds the keys above the first header."""
+_FAULTS = ("faults",)
 
 
-class KeyCorrector:
-    """Corrects the keys in the tables of one file.
+class UnknownKeys:
+    """Reports the unknown keys in `data`, which is the whole parsed file. `root` is its model.
 
-    `root` is the model of the whole file. `option_structs["workload"]` declares the keys of `[workload.options]`, and
-    likewise for "system". If the user writes such an *option* directly below `[workload]`, we move it to its place.
+    `open_tables` has the keys of the tables that no model declares, because the pattern or the workload does.
     """
 
     def __init__(
         self,
         root: type[Experiment],
+        data: TomlTable,
+        open_tables: Mapping[KeyPath, Keys],
         catalogue: Catalogue,
         diagnostics: Diagnostics,
-        option_structs: Mapping[str, type[Any]],
     ) -> None:
         self.root = root
+        self.data = data
+        self.open_tables = open_tables
         self.catalogue = catalogue
         self.diagnostics = diagnostics
-        self.option_structs = option_structs
-        self.misplaced_top_level_keys: set[str] = set()
-        """The top-level keys that were found inside a table. They must not be reported as missing too."""
+        self._models: dict[KeyPath, type[TableModel]] = {}
+        """The model of each table that was checked so far. That of a fault depends on its kind."""
 
-    def correct_keys(self, model: type[TableModel], raw: TomlTable, path: KeyPath) -> TomlTable:
-        """Report the unknown keys of a table, and return the table with each of them corrected or removed."""
+    def check(self, model: type[TableModel], table: TomlTable, path: KeyPath) -> None:
+        """Reject the unknown keys of a table."""
+        self._models[path] = model
         fields = fields_by_key(model)
-        corrected = {key: value for key, value in raw.items() if key in fields}
-        for key, value in raw.items():
-            if key in fields:
-                continue
-            option = self._meant_option(key, value, corrected, path)
-            if option and self._is_option(key, path):  # The exact name of an option beats all guesses below.
-                self._move_to_options(key, option, corrected, path)
-            elif subjects := self._subjects_with_key(key, path):
-                self._report_key_of_other_subjects(key, path, subjects)
-            elif self._is_misplaced(model, key, path):  # It is valid elsewhere, so do not take it for a typo.
-                self._report_unknown_key(model, key, path)
-            elif correction := _meant_key(model, key, value, corrected):
-                _report_correction(key, value, correction, path, self.diagnostics)
-                corrected.setdefault(correction.key, correction.value)
-            elif option:  # Its name is misspelt too.
-                self._move_to_options(key, option, corrected, path)
-            else:
-                self._report_unknown_key(model, key, path)
-        return corrected
+        for key in table:
+            if key not in fields:
+                self._reject(key, table, path)
 
-    # What a key may mean.
+    def check_open(self, table: TomlTable, path: KeyPath) -> None:
+        """Reject the unknown keys of one of the `open_tables`."""
+        for key in table:
+            if key not in self.open_tables[path].annotations:
+                self._reject(key, table, path)
 
-    def _meant_option(self, key: str, value: object, table: TomlTable, path: KeyPath) -> Correction | None:
-        """Return the option that a key names or resembles, unless the table's `options` already have it."""
-        keys = self._option_keys(path)
-        options = table.get("options", {})
-        if keys is None or not isinstance(options, dict):
-            return None
-        option = correction_of(key, value, keys)
-        if option is None and key in keys.annotations:  # An invalid value gets an error of its own.
-            option = Correction(key, value)
-        return None if option is None or option.key in options else option
+    def _reject(self, key: str, table: TomlTable, path: KeyPath) -> None:
+        keys_by_table = self._keys_around(path)
+        keys = keys_by_table[path]
+        if self.root is Experiment and key in keys.annotations:  # It is right for some subject, and none is named.
+            return
+        hint, meant = self._explain(key, table, path, keys_by_table)
+        self.diagnostics.reject((*path, key), f"unknown {keys.noun} {short_toml_text(key)}. {hint}", *meant)
 
-    def _is_option(self, key: str, path: KeyPath) -> bool:
-        keys = self._option_keys(path)
-        return keys is not None and key in keys.annotations
+    def _explain(
+        self, key: str, table: TomlTable, path: KeyPath, keys_by_table: Mapping[KeyPath, Keys]
+    ) -> tuple[str, list[KeyPath]]:
+        """Return the hint for an unknown key, and the keys that the user may have meant."""
+        keys, value = keys_by_table[path], table[key]
+        owners = [other for other in keys_by_table if key in keys_by_table[other].annotations]
+        fitting = [owner for owner in owners if keys_by_table[owner].accepts(key, value)]
+        is_synonym = synonym_of(key, keys.annotations) is not None
 
-    def _option_keys(self, path: KeyPath) -> Keys | None:
-        struct = self.option_structs.get(path_text(path))
-        return option_keys(struct) if struct and struct.__struct_fields__ else None
+        # In [system], `lag` is the option of that name, whatever else the word may mean.
+        if not any(_is_inside(owner, path) and owner in self._main_tables for owner in fitting):
+            if nouns := self._subjects_with_key((*path, key)):
+                return f"This file is for {self.root.noun}, and the key exists only for {join_names(nouns)}.", []
+            if is_synonym:  # In a loss, `rate` means `probability`, and not the rate of the workload.
+                owners = fitting = []
+            elif kinds := self._kinds_with_key(key, path):
+                return f"It belongs to {join_names(kinds)}. {keys.listed()}", []
 
-    def _subjects_with_key(self, key: str, path: KeyPath) -> list[str]:
+        if fitting:  # A key that is valid elsewhere is no typo.
+            return self._place_hint(key, path, _nearest(fitting, path), is_valid=True)
+        for other in self._tables_to_guess_in(path):
+            guess = guess_key(key, value, keys_by_table[other])
+            # If the table already has a key, a synonym of that key must mean something else.
+            if guess and not (is_synonym and guess.key in table):
+                return self._guess_hint(guess, key, value, path, other), [(*other, guess.key)]
+        if owners:
+            return self._place_hint(key, path, _nearest(owners, path), is_valid=False)
+        return self._valid_keys_hint(keys, path), []
+
+    def _tables_to_guess_in(self, path: KeyPath) -> list[KeyPath]:
+        """Return this table first. Users mix up [system] with its options and roles, so a guess may cross these."""
+        family = [path[:1], *(other for other in self.open_tables if other[:1] == path[:1])]
+        return [path, *family] if path in family else [path]
+
+    # Where else a key is valid.
+
+    def _keys_around(self, path: KeyPath) -> dict[KeyPath, Keys]:
+        """Return the keys of the main tables, of the tables on the way to `path`, and of those directly within it."""
+        models = {other: self._models[other] for other in self._models if _is_inside(path, other)}
+        if path not in self._main_tables:
+            models = dict(_inner_tables(models[path], {}, path)) | models
+        keys_by_table = {other: _keys_of([model]) for other, model in models.items()}
+        return keys_by_table | self._main_tables
+
+    @cached_property
+    def _main_tables(self) -> dict[KeyPath, Keys]:
+        """The keys of the top of the file, of its tables and of its services. Without a subject, those of any."""
+        models_by_table: dict[KeyPath, list[type[TableModel]]] = {}
+        for root in self._subject_models() if self.root is Experiment else [self.root]:
+            tables = {(): root} | dict(_inner_tables(root, self.data, ()))
+            tables |= _inner_tables(tables["system",], self.data.get("system"), ("system",))
+            if "faults" in root.model_fields:
+                tables[_FAULTS] = FaultTable
+            for path, model in tables.items():
+                models_by_table.setdefault(path, []).append(model)
+        if self.root is not Experiment:  # The loader has written out this short form as one of `system.services`.
+            models_by_table.pop(("system", "service"), None)
+        return {path: _keys_of(models) for path, models in models_by_table.items()} | dict(self.open_tables)
+
+    def _subject_models(self) -> list[type[Experiment]]:
+        return [self.catalogue.load_scope(subject).model for subject in reversed(list(self.catalogue.subjects))]
+
+    def _subjects_with_key(self, path: KeyPath) -> list[str]:
         """Return the nouns of the subjects whose files can have this key at this place."""
-        roots = [self.catalogue.load_scope(subject).model for subject in reversed(list(self.catalogue.subjects))]
-        return [root.noun for root in roots if _has_key(root, (*path, key))]
+        return [root.noun for root in self._subject_models() if _has_key(root, path)]
 
-    def _tables_with_key(self, model: type[TableModel], key: str) -> list[str]:
-        """Return the names of the top-level tables, other than `model`, in which this key would be valid."""
-        main_tables = {name: field.annotation for name, field in self.root.model_fields.items() if name != GENERATED}
-        tables = []
-        for name, other in ({_TOP_LEVEL: self.root} | main_tables).items():
-            if is_table(other) and other is not model and key in fields_by_key(other):
-                tables.append(name)
-        for table, struct in self.option_structs.items():
-            if key in struct.__struct_fields__:
-                tables.append(f"{table}.options")
-        return tables
-
-    def _is_misplaced(self, model: type[TableModel], key: str, path: KeyPath) -> bool:
-        """Return whether a key is valid at the top of the file, or in another kind of fault.
-
-        A synonym is not misplaced: a delay has an `amount`, but in a clock fault that word means `offset`.
-        """
-        belongs_to_top = bool(path) and key in fields_by_key(self.root)
-        if belongs_to_top or self._kinds_with_key(model, key):
-            return not synonym_of(key, fields_by_key(model))
-        return False
-
-    def _kinds_with_key(self, model: type[TableModel], key: str) -> list[str]:
-        """If `model` is one of several kinds, as a fault is, return the kinds that have this key."""
+    def _kinds_with_key(self, key: str, path: KeyPath) -> list[str]:
+        """If the table is one of several kinds, as a fault is, return the kinds that have this key."""
+        model = self._models.get(path, TableModel)
         if issubclass(model, TableWithKinds):
             return [name for name, kind in model.kinds().items() if key in fields_by_key(kind)]
         if not issubclass(model, FaultTable):
             return []
         return [name for name in self.catalogue.faults if key in fields_by_key(self.catalogue.load_fault(name))]
 
-    # The errors.
+    # The hints.
 
-    def _move_to_options(self, key: str, correction: Correction, table: TomlTable, path: KeyPath) -> None:
-        """Report a key that belongs into the table's `options`, and move it there."""
-        hint = self.diagnostics.nested_assignment((*path, "options"), str(correction))
-        problem = f"unknown key {short_toml_text(key)}."
-        self.diagnostics.add_corrected((*path, key), f"{problem} Write {hint}.", at_key=True)
-        # Later errors in the moved value must point to where the file really has it.
-        self.diagnostics.written_by_path[*path, "options", correction.key] = (*path, key)
-        table["options"] = table.get("options", {}) | {correction.key: correction.value}
+    def _place_hint(
+        self, key: str, path: KeyPath, owners: list[KeyPath], *, is_valid: bool
+    ) -> tuple[str, list[KeyPath]]:
+        """Return what `_explain` does for a key in the wrong table. `is_valid` says whether its value fits there."""
+        meant = [(*owner, key) for owner in owners]
+        hint = f"It belongs to {' or to '.join(map(self._table_name, owners))}."
+        if is_valid and len(meant) == 1 and (spelling := self._spelling_in_place(key, path, meant[0])):
+            hint += f' Did you mean "{spelling}"?'
+        return hint, meant
 
-    def _report_key_of_other_subjects(self, key: str, path: KeyPath, nouns: list[str]) -> None:
-        # If the file names no valid subject, that is reported elsewhere, and the key may well be right.
-        if self.root is Experiment:
-            return
-        problem = f"unknown key {short_toml_text(key)}. This file is for {self.root.noun}, and the key exists only for"
-        self.diagnostics.add((*path, key), f"{problem} {join_names(nouns)}.", at_key=True)
+    def _valid_keys_hint(self, keys: Keys, path: KeyPath) -> str:
+        options = self.open_tables.get((*path, "options"))
+        if options and options.annotations:
+            return f"{keys.listed()} In `options`: {options.listed().removeprefix('Valid: ')}"
+        if self.root is Experiment and "options" in keys.annotations:  # Without a subject, we cannot know them.
+            return f"If it is an option, it belongs to {self._table_name((*path, 'options'))}."
+        return keys.listed()
 
-    def _report_unknown_key(self, model: type[TableModel], key: str, path: KeyPath) -> None:
-        """Report an unknown key, and remember it if it belongs to the top of the file."""
-        if path and _TOP_LEVEL in self._tables_with_key(model, key):
-            self.misplaced_top_level_keys.add(key)
-        hint = self._unknown_key_hint(model, key, path)
-        self.diagnostics.add((*path, key), f"unknown key {short_toml_text(key)}.{hint}", at_key=True)
+    def _guess_hint(self, guess: Guess, key: str, value: object, path: KeyPath, owner: KeyPath) -> str:
+        if owner == path:
+            return guess.hint(value)
+        if spelling := self._spelling_in_place(key, path, (*owner, guess.key)):
+            return Guess(spelling, guess.value).hint(value)
+        return guess.hint(value, place=f" in {self._table_name(owner)}")
 
-    def _unknown_key_hint(self, model: type[TableModel], key: str, path: KeyPath) -> str:
-        """Return a hint with a leading space: the table or fault to which a key belongs, or else the valid keys."""
-        owners = self._tables_with_key(model, key)
-        if path and _TOP_LEVEL in owners:
-            name = path_text(self.diagnostics.as_written(path))
-            table = name if isinstance(path[-1], int) else f"[{name}]"
-            return f" It belongs to the top of the file, above the first [table], but is below {table}."
-        # We point to another table only from the main tables. Moving a key out of a fault, for example, would apply it
-        # to the whole run, and so change the experiment.
-        if owners and len(path) <= 1:
-            return f" It belongs to [{owners[0]}]."
+    def _spelling_in_place(self, key: str, path: KeyPath, meant: KeyPath) -> str:
+        """Return the dotted key that can replace `key` where it stands, or "" if it must move."""
+        if meant[:-1] == _FAULTS:
+            return ""
+        written = self.diagnostics.as_written(meant)
+        if (*path, key) in self.diagnostics.override_by_path:
+            return path_text(written)
+        # TOML lets a dotted key create a table, but not add to one that has a header or braces.
+        if _is_inside(meant, path) and not self.diagnostics.is_written(meant[: len(path) + 1]):
+            return path_text(meant[len(path) :])
+        return ""
 
-        valid = f" Valid: {_keys_of(model).listed()}."
-        if options := self._option_keys(path):
-            valid += f" In `options`: {options.listed()}."
-        if kinds := self._kinds_with_key(model, key):
-            return f" It belongs to {join_names(kinds)}.{valid}"
-        return valid
-
-
-def correct_misspelt_key(
-    raw: TomlTable, misspelt_key: str, key: str, path: KeyPath, diagnostics: Diagnostics
-) -> TomlTable:
-    """Report a misspelt key, and return the table with the right one, so that its value is validated too."""
-    _report_correction(misspelt_key, raw[misspelt_key], Correction(key, raw[misspelt_key]), path, diagnostics)
-    return {(key if name == misspelt_key else name): value for name, value in raw.items()}
+    def _table_name(self, path: KeyPath) -> str:
+        if not path:
+            return "the top of the file, above the first [table]"
+        name = path_text(self.diagnostics.as_written(path))
+        if path == _FAULTS:
+            return f"[[{name}]]"
+        return name if any(isinstance(step, int) for step in path) else f"[{name}]"
 
 
-def _meant_key(model: type[TableModel], key: str, value: object, table: TomlTable) -> Correction | None:
-    """Return the key of this table of which `key` is a misspelling or a synonym."""
-    # If the table already has a key, a synonym of that key must mean something else, so we do not suggest it. A typo
-    # may still mean a key that is present, for example if `--set` was meant to override it.
-    taken = [name for name in table if synonym_of(key, [name])]
-    return correction_of(key, value, _keys_of(model, without=taken))
+def _nearest(tables: list[KeyPath], path: KeyPath) -> list[KeyPath]:
+    """Return those of these tables that are the fewest steps away from the one at `path`."""
+
+    def distance(other: KeyPath) -> int:
+        shared_steps = max(length for length in range(len(path) + 1) if _is_inside(other, path[:length]))
+        return len(path) + len(other) - 2 * shared_steps
+
+    shortest = min(map(distance, tables))
+    return [table for table in tables if distance(table) == shortest]
 
 
-def _report_correction(
-    key: str, value: object, correction: Correction, path: KeyPath, diagnostics: Diagnostics
-) -> None:
-    problem = f"unknown key {short_toml_text(key)}. {correction.hint(key, value)}"
-    diagnostics.add_corrected((*path, key), problem, at_key=True)
-    diagnostics.misspelling_by_path[*path, correction.key] = key
+def _is_inside(inner: KeyPath, outer: KeyPath) -> bool:
+    return inner[: len(outer)] == outer
 
 
-def _keys_of(model: type[TableModel], without: Collection[str] = ()) -> Keys:
-    """Return the keys that messages offer for a table, the common ones first."""
-    fields = fields_by_key(model)
+def _inner_tables(model: type[TableModel], table: object, path: KeyPath) -> Iterator[tuple[KeyPath, type[TableModel]]]:
+    """Yield the single tables that a model declares, and the named ones that `table` has, such as its services."""
+    for key, field in fields_by_key(model).items():
+        member = union_members(field.annotation)[0]
+        if is_table(member) and member is not Latency and key != GENERATED:
+            yield (*path, key), member
+        elif is_table(named := dict_value_type(member)):
+            yield from (((*path, key, name), named) for name, _ in children(dict(children(table)).get(key)))
+
+
+def _keys_of(models: list[type[TableModel]]) -> Keys:
+    """Return the keys that any of these models declares, the common ones first."""
+    fields: dict[str, FieldInfo] = {}
+    for model in models:
+        fields |= fields_by_key(model)
 
     def accepts(key: str, value: object) -> bool:
         if is_table(fields[key].annotation):
@@ -218,7 +244,7 @@ def _keys_of(model: type[TableModel], without: Collection[str] = ()) -> Keys:
         return True
 
     names = [name for name in dict.fromkeys([*COMMON_KEYS, *fields]) if name in fields]
-    return Keys({name: fields[name].annotation for name in names if name not in (GENERATED, *without)}, accepts)
+    return Keys({name: fields[name].annotation for name in names if name != GENERATED}, accepts)
 
 
 def _may_be_tables(annotation: object, value: object) -> bool:
@@ -229,7 +255,7 @@ def _may_be_tables(annotation: object, value: object) -> bool:
     for member in union_members(annotation):
         if member is Latency and isinstance(value, str):
             return True
-        if is_table(list_item_type(member) or dict_value_type(member) or member):
+        if dict_value_type(member) or is_table(list_item_type(member) or member):
             return isinstance(value, dict | list)
     return False
 

@@ -13,8 +13,8 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from chaosctl.experiment.toml.corrections import Keys, correction_of
 from chaosctl.experiment.toml.diagnostics import Diagnostics
+from chaosctl.experiment.toml.guesses import Keys, guess_key
 from chaosctl.experiment.toml.positions import KeyPath
 from chaosctl.experiment.toml.type_hints import (
     dict_value_type,
@@ -32,16 +32,15 @@ def check_options(
     struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics, advice: str = ""
 ) -> TomlTable:
     """Return the valid options with durations in seconds, and report the others. `advice` is for unknown ones."""
-    keys = option_keys(struct)
+    keys = option_keys(struct, advice)
     annotations = keys.annotations
     valid_options = {}
     for key, value in options.items():
         option_path = (*path, key)
         if key not in annotations:
-            hint = f"Valid: {keys.listed()}." if annotations else "There is no option."
-            if correction := correction_of(key, value, keys):
-                hint = correction.hint(key, value)
-            diagnostics.add(option_path, f"unknown option {short_toml_text(key)}. {hint}{advice}", at_key=True)
+            guess = guess_key(key, value, keys)
+            hint = guess.hint(value) if guess else keys.listed()
+            diagnostics.add(option_path, f"unknown option {short_toml_text(key)}. {hint}", at_key=True)
             continue
 
         errors_before = len(diagnostics)
@@ -55,7 +54,7 @@ def check_options(
     return valid_options
 
 
-def option_keys(struct: type[Any]) -> Keys:
+def option_keys(struct: type[Any], advice: str = "") -> Keys:
     """Return the options that a struct declares."""
     hints = get_type_hints(struct, include_extras=True)
 
@@ -64,7 +63,7 @@ def option_keys(struct: type[Any]) -> Keys:
         _convert(hints[name], value, (), errors)
         return not errors
 
-    return Keys({name: hints[name] for name in struct.__struct_fields__}, accepts)
+    return Keys({name: hints[name] for name in struct.__struct_fields__}, accepts, "option", advice)
 
 
 @cache  # Called for each of the thousands of runs in a search.

@@ -224,8 +224,7 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
             problem = (
                 f'must compare a metric with a bound, as "downtime < 500ms" does, not {short_toml_text(threshold)}.'
             )
-            diagnostics.add(("expect", "thresholds", number), f"{problem} {SELECTOR_HINT}")
-            thresholds[number] = {"metric": "availability", "min": 0}  # Later thresholds keep their place.
+            diagnostics.reject(("expect", "thresholds", number), f"{problem} {SELECTOR_HINT}", at_key=False)
         metric = threshold.get("metric") if isinstance(threshold, dict) else None
         if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
             _convert_bounds(threshold, catalogue.metric_unit(metric), ("expect", "thresholds", number), diagnostics)

@@ -21,9 +21,6 @@ class UnknownScope(Scope):
         """Report an unknown pattern. `check_subject` cannot, because the model of this scope has no key `pattern`."""
         system = data.get("system")
         if isinstance(system, dict) and "pattern" in system:
-            # Every pattern has a default duration, so a missing `duration` must not become a second error. The
-            # value is so long that no fault seems to start after the end.
-            data.setdefault("duration", "1000h")
             name = system["pattern"]
             if isinstance(name, str):
                 problem = unknown_name_text("pattern", name, catalogue.patterns, "pattern")
