@@ -8,7 +8,7 @@ from tests.mutants.hunt import aimed_schedules, soak_of
 from tests.mutants.mutant import edited_sources, failure_names, installed
 from tests.patterns.controls.table import CONTROLS
 
-SEEDS = range(20)
+SEEDS = range(10)
 
 every_control = pytest.mark.parametrize("control", CONTROLS, ids=str)
 

@@ -23,12 +23,12 @@ from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.search.baselines.experiment_edits import edits_between
 from chaosctl.search.baselines.file import FORMAT_VERSION, path_of
-from chaosctl.search.baselines.simulated import SEEDS, Baseline, SeedVerdict, from_results, read
+from chaosctl.search.baselines.simulated import SEEDS, Baseline, SeedVerdict, from_results, read, simulate_seeds
 from chaosctl.search.baselines.simulated_regressions import changes_in, compare_with, find_changes
 from chaosctl.search.seed_job import Failures, SeedResult
 from chaosctl.support.errors import BadInput
 from chaosctl.support.machine import core_count
-from tests.conftest import EXPERIMENTS, SHORT_PAXOS
+from tests.conftest import EXPERIMENTS, SHORT_PAXOS, plan_of
 
 SEED_COUNT = len(SEEDS)
 
@@ -299,12 +299,26 @@ def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
     assert [path.name for path in (tmp_path / "results").iterdir()] == [LAST_COMMAND_FILE]
 
 
+def begins_exactly_as(saved, experiment):
+    """Return whether the experiment is unchanged, and its first two seeds give the saved verdicts and values."""
+    if list(edits_between(plan_of(saved.experiment, seed=0), make_plan(experiment, seed=0))):
+        return False
+    now = from_results("", simulate_seeds(experiment, range(2), workers=1))
+    saved_values = {name: values[:2] for name, values in saved.metrics.items()}
+    has_same_values = all(now.metrics.get(name, [None, None]) == values for name, values in saved_values.items())
+    return has_same_values and now.seeds == saved.seeds[:2]
+
+
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", WITH_BASELINE)
 def test_an_experiment_is_no_worse_than_its_baseline(name):
+    """Simulations are deterministic, so only a change of behaviour calls for the statistics of all seeds."""
     file = EXPERIMENTS[name]
-    experiment = load_file(file, catalogue())
-    comparison = compare_with(read(path_of(file)), experiment, name, core_count())
+    saved, experiment = read(path_of(file)), load_file(file, catalogue())
+    if begins_exactly_as(saved, experiment):
+        return
+
+    comparison = compare_with(saved, experiment, name, core_count())
     assert [change for change in comparison.changes if change.is_worse] == [], (
         f"chaosctl run --simulate --baseline {name}"
     )
