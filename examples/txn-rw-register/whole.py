@@ -1,14 +1,20 @@
 #!/usr/bin/env python3
 """Maelstrom's txn-rw-register, read committed: a node sends the writes of a transaction to the others in one message.
 
-Each node answers alone, so a partition does not stop it. The latest write of a key wins on all nodes.
+Each node answers alone, so a partition does not stop it. It repeats a message until the other node confirms it.
+The latest write of a key wins on all nodes.
 """
 
 import json
 import sys
+from time import monotonic, time_ns
+
+RESEND_SECONDS = 1
 
 name, others, clock = "", [], 0
 registers = {}  # Each key has the time of its transaction, and a value.
+unconfirmed = {}  # Each node and transaction has its message.
+next_resend = 0
 
 
 def send(dest, body):
@@ -40,13 +46,21 @@ for line in sys.stdin:
         name = body["node_id"]
         others = [node for node in body["node_ids"] if node != name]
     elif body["type"] == "txn":
-        clock += 1
+        clock = max(clock + 1, time_ns())  # A counter alone would let an older write win after a partition.
         reply["txn"], writes = execute(body["txn"])
         commit([clock, name], writes)
         for node in others:
-            send(node, {"type": "commit", "time": [clock, name], "writes": writes})
+            unconfirmed[node, clock] = {"type": "commit", "time": [clock, name], "writes": writes}
+            send(node, unconfirmed[node, clock])
     elif body["type"] == "commit":
         clock = max(clock, body["time"][0])
         commit(body["time"], body["writes"])
+        reply["clock"] = body["time"][0]
+    elif body["type"] == "commit_ok":
+        unconfirmed.pop((src, body["clock"]), None)
         continue
     send(src, reply)
+    if monotonic() > next_resend:
+        next_resend = monotonic() + RESEND_SECONDS
+        for (node, _clock), request in unconfirmed.items():
+            send(node, request)
