@@ -205,8 +205,10 @@ def test_splitting_limits_a_crash_and_replicas_hide_it(run):
     assert together < 0.05 < split < 0.95 < replicated
 
 
-@on_all_hardware
+@pytest.mark.conformance
+@pytest.mark.parametrize("hardware", [Hardware(10, 1), Hardware(1, 10)], ids=str)
 def test_more_replicas_serve_less_if_the_leader_is_busy(run):
+    """Only slower hardware could take the place of the leader's processor as the bottleneck."""
     three, five = (
         run("capacity/leader-limit", f"system.nodes={nodes}", "workload.clients=24", "duration=6s").metric("throughput")
         for nodes in (3, 5)
