@@ -1,4 +1,4 @@
-"""Every benchmark runs, and the table says what was measured."""
+"""The benchmarks run, and the table says what was measured."""
 
 import math
 
@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from benchmarks.__main__ import PAGE, app
 from benchmarks.rows import Row
-from benchmarks.table import SCRIPTS, SUMMARY
+from benchmarks.table import SUMMARY
 from tests.tiny_benchmarks import assert_tiny_run_works
 
 
@@ -30,14 +30,14 @@ def bench(monkeypatch):
     return run
 
 
-SCRIPTS_WITHOUT_TRIALS = [name for name in SCRIPTS if name not in ("application", "compose", "search_time")]
-"""The others are run by the tests of applications."""
+SCRIPTS_THAT_START_PROGRAMS = ("etcd", "crash_points", "http_load", "play", "verify")
+"""Most of the others only call the package, which mypy checks. The tests of applications run those with trials."""
 
 
 @pytest.mark.rows(ci={"script": ["etcd"]})
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize("script", SCRIPTS_WITHOUT_TRIALS)
+@pytest.mark.parametrize("script", SCRIPTS_THAT_START_PROGRAMS)
 def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
     assert_tiny_run_works(script)
 

@@ -31,11 +31,6 @@ operations.write = {{ put = "/kv/{{key}}", body = "{{value}}", refused = [503] }
 COMMITS = {
     "harmless": ("WORK_S = 0.02", "WORK_S = 0.025", "1 as expected"),
     "slower-failover": ("ELECTION_TIMEOUT_S = 0.7", "ELECTION_TIMEOUT_S = 1.05", "Downtime.* rose"),
-    "early-acknowledgement": (
-        "with suppress(TimeoutError):",
-        "if changes: self.save(); return True\n        with suppress(TimeoutError):",
-        "acknowledged writes? lost",
-    ),
     "no-fsync": ("os.fsync(self.log.fileno())", "", "acknowledged writes? lost"),
 }
 

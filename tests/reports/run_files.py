@@ -9,13 +9,12 @@ import pytest
 from tests.analysis.metrics.run_builder import MS
 from tests.conftest import EXPERIMENTS, HERE, text_of
 
-SERVERS = {
-    name: re.findall('= "(redis|postgresql|mariadb)"', text_of(name))
+BUILT_IN = [
+    name
     for name, path in EXPERIMENTS.items()
-    if not path.is_relative_to(HERE)
-}
-"""The servers that each built-in experiment of a pattern needs."""
-BUILT_IN = [name for name, servers in SERVERS.items() if not servers]
+    if not path.is_relative_to(HERE) and not re.search('= "(redis|postgresql|mariadb)"', text_of(name))
+]
+"""The built-in experiments of patterns that need no server."""
 
 FAULT_WORDS = {
     "crash": "crash",

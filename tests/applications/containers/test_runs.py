@@ -89,24 +89,6 @@ def test_a_database_without_a_kind_is_named():
 
 
 @pytest.mark.conformance
-def test_a_migration_that_nothing_declares_is_known_by_its_end():
-    copy_project("vouchers")
-    with Path("compose.yaml").open("a") as file:
-        file.write("""
-  tables:
-    image: python:3.11
-    command: sh -c "sleep 15 && python3 /vouchers.py migrate"
-    environment: *login
-    volumes: ["./vouchers.py:/vouchers.py:ro"]
-""")
-
-    process = chaosctl("explore", "compose.yaml", "--json", "--limit=6", ALL_MATTERS, *REDEEM)
-
-    assert process.returncode == ExitCode.REGRESSED, process.stderr
-    assert "tables.once=true" in Path(json.loads(process.stdout)["findings"][0]["file"]).read_text()
-
-
-@pytest.mark.conformance
 def test_the_instances_of_a_search_share_one_build(monkeypatch, tmp_path_factory):
     copy_project("vouchers")
     spy = tmp_path_factory.mktemp("spy") / "docker"

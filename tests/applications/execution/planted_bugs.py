@@ -55,10 +55,6 @@ def create(db, key):
 # Races.
 
 
-def like(db, key):
-    update(db, "amount", key, column(db, "amount", key) + 1)
-
-
 def pay(db, key):
     if column(db, "state", key) != "open":
         return 409
@@ -112,27 +108,9 @@ def wire(db, payer, payee):
         db.execute("UPDATE things SET amount = amount + %s WHERE id = %s", [amount, key])
 
 
-def ship(db, key):
-    if db.execute("UPDATE things SET state = 'shipped' WHERE id = %s AND state = 'open'", [key]).rowcount:
-        if BUG:
-            db.commit()
-        record(db, key)
-
-
 def announce(db, key):
     if not db.execute("SELECT 1 FROM records WHERE thing = %s", [key]).rowcount:
         record(db, key)
-
-
-def deposit(db, key):
-    add = "UPDATE things SET amount = amount + 5 WHERE id = %s"
-    try:
-        with connect() as own:
-            own.execute(add, [key])
-    except db.Error:
-        if not BUG:
-            raise
-        db.execute(add, [key])
 
 
 def call_bank(key, timeout):

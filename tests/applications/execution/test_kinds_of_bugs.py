@@ -32,17 +32,20 @@ class Kind(NamedTuple):
 
 
 KINDS = [
-    Kind("lost update of a counter", "POST like/ID", "race: things"),
     Kind("racing with a payment", "POST pay/ID; POST cancel/ID", "and POST /pay/*, race: answers"),
     Kind("link that works twice", "GET login/ID", "race: records"),
     Kind("deadlock", "POST transfer/ID/ann; POST transfer/ID/ben", "deadlock"),
     Kind("stale cache", "GET show/ID; POST close/ID; GET show/ID | grep closed", "after a race", "CACHE_URL"),
-    Kind("partial commit", "POST ship/ID", "missing: records"),
-    Kind("retry that duplicates", "POST deposit/ID", "doubled: things"),
     Kind("without a timeout", "POST quote/ID", "no timeout: bank", "BANK"),
     Kind("lost email", "POST invite/ID", "missing: mail", "MAIL"),
     Kind("acknowledged before", "POST export/ID", "missing: things", "WORKER"),
 ]
+
+FOUND_BY_OTHER_TESTS = (
+    "lost update of a counter",  # test_scenarios.py
+    "partial commit",  # test_two_phase_commit.py
+    "retry that duplicates",  # search/test_instances.py
+)
 
 
 def write_application(kind, *, bug):
@@ -69,8 +72,9 @@ api = {{ start = [PROGRAM, "api", "{{port:80}}"], ready = "http://{{listen:80}}/
 def test_each_kind_that_the_docs_promise_is_planted():
     rows = re.findall(r"^\| (.+) \| yes.* \|$", DOCS.read_text(), flags=re.MULTILINE)
     assert len(rows) >= 8
-    assert [row for row in rows if not any(kind.words in row for kind in KINDS)] == []
-    assert [kind.words for kind in KINDS if not any(kind.words in row for row in rows)] == []
+    planted = [*(kind.words for kind in KINDS), *FOUND_BY_OTHER_TESTS]
+    assert [row for row in rows if not any(words in row for words in planted)] == []
+    assert [words for words in planted if not any(words in row for row in rows)] == []
 
 
 @pytest.mark.conformance

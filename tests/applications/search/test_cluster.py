@@ -90,13 +90,11 @@ def test_the_run_of_a_killed_worker_runs_again(cluster):
     assert_nothing_stays()
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=lambda number: number.name)
-def test_the_jobs_end_with_the_command(cluster, number):
+def test_the_jobs_end_with_a_killed_command(cluster):
     write_till()
     with exploring("--dask", cluster.scheduler_address) as process:
         wait_for_line(process, "suspect")
-        process.send_signal(number)
-        assert number == signal.SIGKILL or result_of(process)["findings"]
+        process.kill()
     assert_nothing_stays()
 
 

@@ -150,21 +150,6 @@ def _own_temporary_folder(monkeypatch):
 
 
 @pytest.mark.usefixtures("_own_temporary_folder")
-def test_ctrl_c_keeps_the_suspects():
-    write_till()
-    with exploring("--workers=2") as process:
-        wait_for_line(process, "suspect")
-        for _ in range(2):
-            process.send_signal(signal.SIGINT)
-            time.sleep(0.05)
-        result = result_of(process)
-    assert not instances()
-    assert result["exit_code"] == ExitCode.INTERRUPTED
-    assert [finding["cause"] for finding in result["findings"]] == [CAUSE]
-    assert_nothing_stays()
-
-
-@pytest.mark.usefixtures("_own_temporary_folder")
 @pytest.mark.parametrize(
     ("moment", "number"), [("Starting the application", signal.SIGINT), ("reproduce the suspects", signal.SIGKILL)]
 )

@@ -88,10 +88,9 @@ def test_a_real_system_ends_as_published(run_file, system):
 
 @pytest.mark.processes
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", ["postgresql", "mariadb"])
-def test_a_database_is_serializable_through_a_crash(run_file, name):
+def test_a_database_is_serializable_through_a_crash(run_file):
     crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
-    run = run_file(library.find_experiment(f"{name}/serializable"), crash)
+    run = run_file(library.find_experiment("mariadb/serializable"), crash)
     assert run.as_expected, run.why
 
 
