@@ -21,7 +21,8 @@ jobs:
       - run: apt-get update && apt-get install --yes curl git make nats-server nodejs procps python3-venv rabbitmq-server
       - uses: actions/checkout@v4
       - run: make browser servers engine
-      - run: make lint test TESTS="not conformance"  # With the `thorough` tests.
+      - run: make lint test
+      - run: make test LEVEL=thorough
   newest-python:
     runs-on: ubuntu-latest
     timeout-minutes: 45
