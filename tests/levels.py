@@ -5,30 +5,17 @@ A test without a mark is quick. CI also runs those marked `thorough`, and those 
     @pytest.mark.rows(quick=2)                     the first two rows are quick, and the others are left to CI
     @pytest.mark.rows(ci=slice(0, None, 3))        every third row keeps the test's level, and the others run nightly
     @pytest.mark.rows(ci={"pattern": ["raft"]})    likewise, the rows whose parameter has one of these values
-    @pytest.mark.rows(rotating={"seeds": [100]})   these nightly rows run only once in ROTATION_DAYS
 
 Each keyword takes a count, a slice or values. pytest loads this module as a plugin.
 """
 
-import os
-import zlib
 from collections.abc import Collection
-from datetime import UTC, datetime
 
 import pytest
-
-ROTATION_DAYS = 14
-
-ROTATION = os.environ.setdefault("CHAOSCTL_ROTATION", str(datetime.now(UTC).toordinal() % ROTATION_DAYS))
-"""The day whose rotating rows run: a number, or "all". Workers inherit it, even across midnight."""
 
 Selection = int | slice | dict[str, Collection[object]]
 
 ALL = slice(None)
-
-
-def pytest_report_header() -> str:
-    return f"rotating rows: CHAOSCTL_ROTATION={ROTATION}"
 
 
 @pytest.hookimpl(wrapper=True)
@@ -36,22 +23,15 @@ def pytest_pycollect_makeitem():
     """Apply the mark. This hook sees all rows of a function, even if the command line names only one."""
     rows = yield
     if isinstance(rows, list) and rows and (mark := rows[0].get_closest_marker("rows")):
-        return _assign_levels(rows, *mark.args, **mark.kwargs)
+        _assign_levels(rows, *mark.args, **mark.kwargs)
     return rows
 
 
-def _assign_levels(
-    rows: list[pytest.Function], *, quick: Selection = ALL, ci: Selection = ALL, rotating: Selection = 0
-) -> list[pytest.Function]:
-    """Mark each row with its level, and return those that run today."""
+def _assign_levels(rows: list[pytest.Function], *, quick: Selection = ALL, ci: Selection = ALL) -> None:
     for row in set(rows) - _select(rows, quick):
         row.add_marker(pytest.mark.thorough)
     for row in set(rows) - _select(rows, ci):
         row.add_marker(pytest.mark.conformance)
-
-    # What CI runs must not depend on the day.
-    rotating_rows = {row for row in _select(rows, rotating) if row.get_closest_marker("conformance")}
-    return [row for row in rows if row not in rotating_rows or _runs_today(row)]
 
 
 def _select(rows: list[pytest.Function], selection: Selection) -> set[pytest.Function]:
@@ -68,8 +48,3 @@ def _select(rows: list[pytest.Function], selection: Selection) -> set[pytest.Fun
             pytest.fail(f"{rows[0].originalname} has no row with {parameter}={unknown[0]!r}", pytrace=False)
         selected = {row for row in selected if row.callspec.params[parameter] in values}
     return selected
-
-
-def _runs_today(row: pytest.Function) -> bool:
-    """The row's ID alone decides, so that a new row takes no other's turn."""
-    return ROTATION == "all" or zlib.crc32(row.callspec.id.encode()) % ROTATION_DAYS == int(ROTATION) % ROTATION_DAYS

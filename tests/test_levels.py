@@ -24,15 +24,6 @@ def collect(pytester):
     return letters
 
 
-@pytest.mark.thorough
-def test_each_rotating_row_runs_on_one_day_unless_ci_runs_it(collect, monkeypatch):
-    letters = ""
-    for day in range(levels.ROTATION_DAYS):
-        monkeypatch.setattr(levels, "ROTATION", str(day))
-        letters += collect("ci=1, rotating=5", "")
-    assert sorted(letters) == sorted("af" * levels.ROTATION_DAYS + "bcde")
-
-
 @pytest.mark.conformance
 @pytest.mark.parametrize(
     ("keywords", "quick", "ci", "nightly"),

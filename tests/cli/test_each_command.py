@@ -33,7 +33,7 @@ IN_THIS_PROCESS = {
     "explore": ("lost.toml --seeds 1 --limit 1 --workers 1", 1, "FAIL"),
     "compare": ("ask.toml --vary system.nodes=3,5 --seeds 1", 0, "availability"),
     "test": ("-w echo --bin ask.toml --print", 0, "echo"),
-    "verify": ("lost.toml --workers 1", 1, "FAIL"),
+    "verify": ("ask.toml --workers 1 --set verify.operations=1 --set verify.timers=0 --set system.nodes=1", 0, "PASS"),
     "report": ("lost", 0, "FAIL"),
     "check": ("lost", 1, "FAIL"),
     "shrink": ("lost --limit 3", 0, "lost"),
