@@ -42,6 +42,7 @@ def test_tiny_run_prints_rows_and_leaves_the_page_alone(script):
     assert_tiny_run_works(script)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("value", "result"),
     [
@@ -58,6 +59,7 @@ def test_result_follows_from_value_and_bounds(bench, page, value, result):
     assert f"| 1 to 2 | {result} |" in page.read_text("utf-8")
 
 
+@pytest.mark.thorough
 def test_script_replaces_only_its_own_rows(bench, page):
     bench("staleness", [Row("before", 1)])
     bench("transactions", [Row("other", 2)])
@@ -69,6 +71,7 @@ def test_script_replaces_only_its_own_rows(bench, page):
     assert others == expected
 
 
+@pytest.mark.thorough
 def test_crashing_script_fails_the_command_and_writes_nothing(bench, page):
     assert bench("staleness", (Row("reads", 1 / count) for count in (1, 0))) != 0
     assert page.read_text("utf-8") == "Introduction\n"

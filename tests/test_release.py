@@ -42,6 +42,7 @@ def test_the_workflow_of_a_release_runs_every_step_of_its_check():
     assert set(re.findall(r"- ONLY=(\S+)", WORKFLOWS)) == set(re.findall(r"^[a-z-]+", steps, re.MULTILINE))
 
 
+@pytest.mark.thorough
 def test_make_help_lists_every_target_and_contributing_names_each_once():
     output = subprocess.check_output(["make", "help"], cwd=ROOT, text=True)
     listed = re.findall(r"^  ([a-z-]+) ", output, re.MULTILINE)

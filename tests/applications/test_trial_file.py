@@ -34,11 +34,13 @@ when = {{ from = "api", to = "broker", message = "RPUSH payments" }}
 """
 
 
+@pytest.mark.thorough
 def test_a_failure_that_the_application_expects_is_not_inherited():
     expect = load(TRIAL, catalogue()).expect
     assert (expect.verdict, list(expect.effects)) == ("pass", ["order", "payment"])
 
 
+@pytest.mark.thorough
 def test_a_copy_beside_another_checkout_tests_that_checkout(tmp_path):
     shutil.copy(SHOP, tmp_path)
     experiment = load(TRIAL, catalogue(), file=str(tmp_path / "trial.toml"))
@@ -83,6 +85,7 @@ def file_with(*trials):
     return "\n".join([f'application = "{SHOP}"', "trials = [", *tables, "]"])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", TRIALS)
 def test_each_kind_survives_a_regression_test_a_saved_run_and_a_record(kind):
     text = file_with((kind, f'{KEYS[kind]}, name = "a", count = 2'))
@@ -101,12 +104,14 @@ def test_an_editor_accepts_each_kind_and_no_key_of_another():
     assert not validator.is_valid(tomli.loads(file_with(("half-open", KEYS["reset"]))))
 
 
+@pytest.mark.thorough
 def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
     saved = dump(load(trial_file("a", str(SHOP), [], None), catalogue()))
     assert "trials = []" in saved
     assert load(saved, catalogue()).subject_name == "trials"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("kind", "keys", "message"),
     [
@@ -144,6 +149,7 @@ def test_two_trials_cannot_have_one_name():
         load(file_with(*[("reset", f'{AT_JOB}, name = "a"')] * 2), catalogue())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "line",
     [
@@ -158,12 +164,14 @@ def test_a_key_of_the_load_is_rejected(line):
         load(f"{line}\n{TRIAL}", catalogue())
 
 
+@pytest.mark.thorough
 def test_a_file_with_faults_is_told_to_write_trials():
     with pytest.raises(BadInput, match=r":3:.*Write \[\[trials\]\]") as error:
         load(TRIAL.replace("[[trials]]", "[[faults]]"), catalogue())
     assert len(error.value.diagnostics) == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("value", ["true", "[]"])
 @pytest.mark.parametrize("system", ['system.pattern = "raft"', 'system.service.kind = "etcd"'])
 def test_a_pattern_or_a_service_has_no_trials(system, value):
@@ -185,6 +193,7 @@ def test_shrinking_leaves_only_the_trial_that_fails():
     assert [trial.kind for trial in reduction.smallest.trials] == ["reset"]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", ["shop-" * 40, "a" + "ü" * 99, "a" * 99 + ".b", 'POST /*/{id}: "${X}"\\\x7f\n'])
 def test_a_written_file_can_be_loaded_whatever_its_finding_is_called(name):
     trial = ResetTrial(request="order", when=MessageTrigger(source="api", dest="broker", message="SET {a}:*"))

@@ -89,6 +89,7 @@ def test_nonlinearizable_history_fails_with_evidence(check):
     assert "process 0    write 1                  leaves 1" in output
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("txns", "anomaly", "other_anomaly"),
     [
@@ -337,6 +338,7 @@ def test_register_transactions_default_to_strict_serializability(check):
     assert check(json_history(*TWO_WRITES, read_both(0, x=1, y=1))).code == PASS
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("level", ["serializable", "snapshot-isolation", "strict-serializable"])
 def test_transactions_may_read_preexisting_values(check, level):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
@@ -347,6 +349,7 @@ def test_transactions_may_read_preexisting_values(check, level):
     assert check(json_history(write, read.format(7)), *options).code == FAIL
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("level", ["serializable", "snapshot-isolation", "strict-serializable"])
 def test_appends_extend_a_preexisting_list(check, level):
     append = '0 txn [["append","x",1]]'
@@ -422,6 +425,7 @@ def test_cycle_appears_in_svg_and_json(check, tmp_path):
     assert "and back: rw: T2 read key 1 as []" in (tmp_path / "why.svg").read_text()
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -509,6 +513,7 @@ def test_equal_times_and_those_of_the_nemesis_contradict_nothing(check):
     assert "contradict" not in result.output
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("option", [["--set", "seed=1"], ["--write"], ["--all"]])
 def test_an_option_for_runs_is_rejected_for_a_history(check, option):
     result = check(CURRENT_READ, *option)

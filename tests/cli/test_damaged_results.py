@@ -38,6 +38,7 @@ def assert_is_no_pass(run):
     assert "PASS" not in report.stdout
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", FILES)
 def test_a_run_that_passed_does_not_pass_with_a_file_that_is_cut_foreign_or_lost(name):
     other = record(f"{LENIENT} --set faults[0].duration=200ms --seed 2", ExitCode.PASSED)
@@ -73,6 +74,7 @@ def test_the_advice_for_a_foreign_verdict_brings_back_the_true_one():
     assert "FAIL" in stdout_of(f"report {run}")
 
 
+@pytest.mark.thorough
 def test_check_says_when_other_limits_change_the_verdict_and_can_save_it():
     run = record()
     notice = 'This differs from the recorded verdict, which was "fail" with exit code 1.'

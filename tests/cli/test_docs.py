@@ -59,6 +59,7 @@ HOW_TO_UPDATE = "python scripts/write_tables.py brings the page up to date"
 # Links and translation.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "page", ALL_PAGES + INDEXES + sorted(DOCS.glob("reference/*.md")), ids=lambda page: str(page.relative_to(ROOT))
 )
@@ -87,6 +88,7 @@ def how_to_pages():
     return re.findall(r"\]\(([\w-]+\.md)\)", section)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("page", how_to_pages())
 def test_a_how_to_page_reaches_its_first_verdict_soon_and_ends_soon(page):
     text = (DOCS / page).read_text("utf-8")
@@ -163,6 +165,7 @@ def test_tables_have_the_values_of_their_commands(table):
     assert list(table.written) == table.today(), HOW_TO_UPDATE
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("table", TABLES, ids=lambda table: table.command)
 def test_tables_match_their_commands(table):
     options = _options_of_compare(write_tables.arguments(table.command)[1:])

@@ -79,6 +79,7 @@ def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, 
         assert (chaosctl.run("shrunk.toml", simulate=True).verdict == "fail") == (code == BUGGY_IDS)
 
 
+@pytest.mark.thorough
 def test_python_examples_pass_with_the_fixed_pattern(repository):
     (repository / "ids.py").write_text(FIXED_IDS)
     examples = runpy.run_path(str(repository / "test_ids.py"))
@@ -86,6 +87,7 @@ def test_python_examples_pass_with_the_fixed_pattern(repository):
     examples["test_a_stale_read_is_found"]()
 
 
+@pytest.mark.thorough
 def test_the_election_passes_until_a_leader_needs_no_majority(repository):
     result = simulate(repository / "turns.toml")
     assert result.verdict == "pass", result.why
@@ -95,6 +97,7 @@ def test_the_election_passes_until_a_leader_needs_no_majority(repository):
     assert checks["leader-is-followed"].why in " ".join(PAGE.split())
 
 
+@pytest.mark.thorough
 def test_clients_ask_only_the_serving_role_wherever_it_is_placed(repository):
     changes = {"system.pattern": "relay.py", "faults": [], "duration": "200ms", "grace": "200ms"}
     for roles, front in (({}, "n1"), ({"front": ["n3"], "worker": ["n1", "n2"]}, "n3")):
@@ -146,6 +149,7 @@ def test_check_example_sees_an_edit_of_an_imported_file(repository):
         assert simulate(repository / "ids.toml", ALWAYS_UNSYNCED).checks["ids_grow.py"].result == verdict
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("code", "message"),
     [
@@ -163,6 +167,7 @@ def test_an_invalid_file_is_bad_input(repository, code, message):
         simulate(repository / "ids.toml")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("needs", ['("ok:generate",)', "(Succeeded,)", 'Succeeded("generate")'])
 def test_needs_of_the_wrong_type_are_bad_input(repository, needs):
     write_with_sibling(repository, FIXED_IDS.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
@@ -229,6 +234,7 @@ def test_a_pattern_gets_time_to_replicate_in_the_background(repository, workload
         assert result.verdict == verdict, result.why
 
 
+@pytest.mark.thorough
 def test_a_workload_without_final_reads_is_told_to_add_them(repository):
     (repository / "adds.py").write_text(ADDS_WORKLOAD)
     (repository / "ids.py").write_text(GOSSIP_PATTERN)
@@ -243,6 +249,7 @@ def test_spawning_a_coroutine_shows_the_line_and_the_right_call(repository):
         simulate(repository / "ids.toml")
 
 
+@pytest.mark.thorough
 def test_own_node_fault_pauses_its_node(repository):
     (repository / "ids.py").write_text(FIXED_IDS)
     freeze = {"kind": "freeze.py", "target": "n1", "duration": "2s"}
@@ -251,6 +258,7 @@ def test_own_node_fault_pauses_its_node(repository):
     assert result.metrics.value("latency-max") > 1.5, "an early request waits for most of the pause"
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("file", "method"), [("own_keys.py", "request"), ("corrupt.py", "impose"), ("busiest_node.py", "measure")]
 )
@@ -281,6 +289,7 @@ def test_an_error_in_a_role_fails_the_run_with_its_line(repository, runtime):
     assert "on_exit" not in why, "a restart would hide the error"
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("file", "statement"),
     [("own_keys.py", "key, value ="), ("corrupt.py", "effect.change"), ("busiest_node.py", "nodes =")],

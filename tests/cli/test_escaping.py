@@ -22,6 +22,7 @@ expect.thresholds = [{ metric = "downtime", max = 1 }]
 """
 
 
+@pytest.mark.thorough
 def test_validate_escapes_every_string_of_a_file():
     for string in re.finditer('".*?"', EXPERIMENT):
         Path("a.toml").write_text(EXPERIMENT[: string.start()] + json.dumps(HOSTILE) + EXPERIMENT[string.end() :])

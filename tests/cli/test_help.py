@@ -20,6 +20,7 @@ def test_help_lists_every_command_except_node():
     assert set(COMMANDS) - first_words == {"node"}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", COMMANDS)
 def test_options_have_help_and_a_metavar(name):
     command = get_command(app).get_command(None, name)

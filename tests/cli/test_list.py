@@ -59,6 +59,7 @@ def test_a_level_and_a_check_of_one_pattern_have_a_page(name, word):
     assert word in run_list("checks", name).stdout
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "trials", "checks", "metrics"])
 def test_every_name_has_a_description(kind):
     for row in list_entries(kind):
@@ -71,6 +72,7 @@ def test_overview_fits_one_page():
     assert max(map(len, lines)) <= TERMINAL_WIDTH
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "trials", "checks", "metrics"])
 def test_piped_lines_are_not_truncated(kind):
     rows = list_entries(kind)
@@ -89,6 +91,7 @@ def test_lines_fit_the_terminal():
     assert 60 < max(map(len, lines)) <= TERMINAL_WIDTH
 
 
+@pytest.mark.thorough
 def test_each_folder_has_a_starred_experiment():
     assert "* raft-election/leader-crash " in run_list("experiments").stdout
 
@@ -141,6 +144,7 @@ def test_a_textbook_term_leads_to_its_experiment(term, experiment):
     assert "raft-election/" not in search_results
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("word", ["fauls", "fault"])
 def test_misspelt_kind_gets_a_suggestion(word):
     error = run_list(word).exception
@@ -152,6 +156,7 @@ def test_misspelt_name_gets_a_suggestion():
     assert "crash" in str(run_list("faults", "crahs").exception)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("term", "wanted", "unwanted"),
     [

@@ -22,6 +22,7 @@ def run_new():
     return lambda *arguments: CliRunner().invoke(app, arguments)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("pattern", catalogue().patterns)
 def test_the_file_validates_for_every_pattern(pattern, run_new):
     assert run_new("my-split", "--pattern", pattern).exit_code == 0
@@ -29,6 +30,7 @@ def test_the_file_validates_for_every_pattern(pattern, run_new):
     assert (experiment.name, experiment.system.pattern) == ("my-split", pattern)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", catalogue().patterns)
 def test_every_option_in_the_file_may_be_uncommented(pattern, run_new, tmp_path):
     run_new("x", "-p", pattern)

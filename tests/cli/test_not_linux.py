@@ -87,6 +87,7 @@ def test_a_name_in_the_results_cannot_leave_its_folder_on_windows(name):
         safe_join(Path("results"), name)
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("paths_of_windows")
 def test_the_latest_run_is_known_without_a_link():
     Path("it.toml").write_text(SHORT_PAXOS)

@@ -60,6 +60,7 @@ def lone_transfer_ms(run, hardware, pattern):
     return max(ms for ms, count in latencies.items() if count > 1)  # Waiting for another transfer takes a random time.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("hardware", "winner"), [(Hardware(0.25, 1), "xa"), (Hardware(2.5, 1), "tcc")], ids=str)
 def test_tcc_beats_xa_only_if_a_round_trip_takes_longer_than_two_syncs(run, hardware, winner):
     xa_ms, tcc_ms = (lone_transfer_ms(run, hardware, pattern) for pattern in ("two-phase-commit", "tcc"))

@@ -154,6 +154,7 @@ def test_a_real_program_is_repeated_until_it_fails(go_to_laptop):
     run_chaosctl(command, exit_code=1)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("example", ["echo/echo.toml", "kvd/kvd.toml", "chain/chain.toml"])
 def test_a_saved_experiment_equals_the_file_of_the_new_checkout(example, go_to_laptop):
     shutil.copytree((EXAMPLES / example).parent, Path(example).parent)

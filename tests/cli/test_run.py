@@ -84,6 +84,7 @@ def test_expected_failure_exits_0(program):
     assert re.fullmatch(r"\S+ FAIL +wrong +\(as expected, exit code 0\)\n", result.stdout)
 
 
+@pytest.mark.thorough
 def test_invalid_file_exits_2_before_anything_starts(program):
     file = program.write(echo_experiment("correct").replace('kind = "echo"', 'kind = "ecko"'))
     result = program.run("run", file)

@@ -47,6 +47,7 @@ def load_table(*options):
     return tomllib.loads(text)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_every_workload_gives_a_valid_experiment(workload):
     experiment = load_experiment("-w", workload, "--nemesis", "partition,kill,pause")
@@ -65,6 +66,7 @@ def test_options_have_maelstroms_meaning():
     assert table["expect"]["thresholds"] == [{"metric": "availability", "min": 1.0}]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["txn-list-append", "txn-rw-register"])
 def test_transaction_options_and_models_are_passed_on(workload):
     words = "--key-count 3 --max-txn-length 2 --max-writes-per-key 4 --consistency-models"
@@ -73,6 +75,7 @@ def test_transaction_options_and_models_are_passed_on(workload):
     assert table["expect"]["checks"] == ["read-committed", "snapshot-isolation"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["txn-list-append", "txn-rw-register"])
 def test_transactions_are_strict_serializable_by_default(workload):
     assert load_experiment("-w", workload).expect.checks == ["strict-serializable"]
@@ -87,6 +90,7 @@ def test_each_fault_has_its_own_window():
     assert {fault["every"] for fault in table["faults"]} == {"24s"}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("nemesis", ["partition", "kill", "pause", "kill,partition"])
 @pytest.mark.parametrize("timing", ["--time-limit 10", "--time-limit 100", "--time-limit 33 --nemesis-interval 3"])
 def test_last_fault_lasts_until_the_final_reads(nemesis, timing):
@@ -101,6 +105,7 @@ def test_last_fault_lasts_until_the_final_reads(nemesis, timing):
     assert experiment.grace == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("words", "timeout"),
     [
@@ -116,6 +121,7 @@ def test_clients_retry_between_faults(words, timeout):
     assert load_table(*words.split())["workload"]["timeout"] == timeout
 
 
+@pytest.mark.thorough
 def test_default_load_has_conflicting_operations():
     workload = load_table("--node-count", "3")["workload"]
     assert (workload["clients"], workload["rate"], workload["burst"]) == (6, 30.0, 3)
@@ -133,6 +139,7 @@ def test_kill_has_quick_restarts_and_a_long_outage():
     assert downtimes[-1].low > 10 - 7.75, "the outage must last beyond the end of the window"
 
 
+@pytest.mark.rows(quick=8)
 @pytest.mark.parametrize(
     ("words", "message"),
     [

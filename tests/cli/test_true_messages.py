@@ -94,6 +94,7 @@ def test_an_interrupted_search_claims_only_the_seeds_that_it_ran(command, finish
     assert json.loads(chaosctl(f"{command} good.toml --json --results new").stdout)["seeds"] == finished
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("command", "error"),
     [
@@ -113,6 +114,7 @@ def test_an_input_error_names_its_variant(command, error):
     assert ("--set" in message) == ("--set" in command)
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("kind", [BadInput, MissingRequirement])
 @pytest.mark.parametrize(
     ("command", "function", "name"),

@@ -55,6 +55,7 @@ def chaosctl(monkeypatch, capsys):
     return run
 
 
+@pytest.mark.rows(quick=8)
 @pytest.mark.parametrize(
     ("error", "message"),
     [
@@ -138,6 +139,7 @@ def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
     assert (run / "history.jsonl").read_text().endswith("}\n")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("file", ["run.json", "metrics.json", "verdict.json", "history.jsonl", "experiment.toml"])
 def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
@@ -174,6 +176,7 @@ def test_a_run_that_has_lost_rows_is_shown_but_not_judged(name, chaosctl, tmp_pa
     assert chaosctl("check", run)[0] == ExitCode.BAD_INPUT
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("event", "fields"), [("exited", {"bug": 1}), ("machine_busy", {})])
 def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)

@@ -106,7 +106,7 @@ def places_in(hint, path):
     return places
 
 
-@pytest.mark.rows(quick={"name": ["roles"]})
+@pytest.mark.thorough
 @pytest.mark.parametrize("mistakes", [misspellings, misplacements])
 @pytest.mark.parametrize("name", FILES)
 def test_a_wrong_key_gives_one_error_whose_hint_leads_back(name, mistakes):

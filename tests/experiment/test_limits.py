@@ -59,6 +59,7 @@ def accepts(annotation, value) -> bool:
     return True
 
 
+@pytest.mark.thorough
 def test_every_number_that_sizes_something_declares_a_limit():
     names = catalogue()
     roots = [names.load_scope(subject).model for subject in names.subjects]

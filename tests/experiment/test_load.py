@@ -208,6 +208,7 @@ def test_target_may_be_the_leader_a_node_a_role_or_a_choice(pattern, target, cat
     assert load(text, catalogue).faults[0].target == target
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "target"),
     [
@@ -262,6 +263,7 @@ def test_longest_chain_of_faults_is_followed(catalogue):
     assert len(load(text, catalogue).faults) == MAX_FAULTS
 
 
+@pytest.mark.thorough
 def test_too_many_faults_are_rejected(catalogue):
     text = write_experiment(faults=build_fault_chain(MAX_FAULTS + 1))
     assert f"at most {MAX_FAULTS}" in find_errors(text, catalogue)[0].what

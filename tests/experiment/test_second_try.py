@@ -123,6 +123,7 @@ def test_the_hints_lead_to_the_experiment_that_was_meant(guess, meaning):
     assert dump(follow(guess)) == dump(load(meaning, catalogue()))
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("pattern", ["raft", "outbox", "tcc", "leader-workers"])
 @pytest.mark.parametrize("mistake", [('"n1"', '"n9"'), ("[system]", "[system]\nbroken = 'zzz'")])
 def test_another_mistake_does_not_change_which_metrics_are_offered(pattern, mistake):
@@ -203,6 +204,7 @@ def test_an_unknown_pattern_or_kind_hides_no_other_mistake():
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", catalogue().faults)
 def test_a_wrong_fault_is_followed_by_a_right_one(kind):
     *_, last = errors_of(fault(f'kind = "{kind}"; zzz = 1'))
@@ -211,6 +213,7 @@ def test_a_wrong_fault_is_followed_by_a_right_one(kind):
     assert list(example.written_out(node_count=3).contradictions()) == []
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", ["脑裂", "выборы-2", "चुनाव"])
 def test_name_in_any_script_names_its_results(name, tmp_path):
     folder = run_one(plan_of(SHORT_PAXOS.replace("ask", name)), tmp_path, simulate=True).folder

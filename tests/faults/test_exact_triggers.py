@@ -108,6 +108,7 @@ def commits_before_recovery(run):
     return sum(time < healed.time for time in times)
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("setting", ["network.ordered=false", "network.ordered=true", 'cpu.message="1ms"'])
 @pytest.mark.parametrize("kind", ["crash", "pause"])
 @pytest.mark.parametrize(("when", "commits"), COMMITS_BEFORE_FAULT)
@@ -126,6 +127,7 @@ def test_fault_splits_a_broadcast_on_processes(on_processes, kind, case):
     assert commits_before_recovery(run) == commits
 
 
+@pytest.mark.thorough
 def test_node_continues_while_its_fault_waits_for_a_leader(simulate):
     fault = {"kind": "crash", "target": "leader", "when": {"message": "request_vote"}, "restart_after": "50ms"}
     recording = simulate('duration = "500ms"\nsystem.pattern = "raft"', 1, [with_faults(fault)]).finished.recording
@@ -133,6 +135,7 @@ def test_node_continues_while_its_fault_waits_for_a_leader(simulate):
     assert applied.targets == [applied.fired_by], "the candidate went on to win its election"
 
 
+@pytest.mark.thorough
 def test_stall_holds_only_its_task(simulate):
     fault = {"kind": "stall", "when": {"failpoint": "transaction-manager.reply.transfer_ok:pre"}, "duration": "400ms"}
     script = with_script(transfer(1), transfer(2, "a2", "a3", at="300ms"))

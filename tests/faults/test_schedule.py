@@ -157,6 +157,7 @@ def test_default_target_is_the_triggering_node() -> None:
     assert run.row("applied").targets == ["n4"]
 
 
+@pytest.mark.thorough
 def test_trigger_fires_with_its_probability() -> None:
     runs = [FakeRun({**PAUSE, "when": {"event": "decided", "probability": 0.3}}, seed=seed) for seed in range(200)]
     for run in runs:

@@ -14,11 +14,12 @@ from tests.mutants.hunt import HuntJob, SearchLimit, hunt, planted_bugs
 from tests.mutants.mutant import edited_sources, failure_names, installed, schedule_text
 from tests.mutants.table import CONTROLS, MUTANTS
 
+pytestmark = pytest.mark.thorough
+
 FIRST_BY_PATTERN = {mutant.pattern: mutant for mutant in reversed(MUTANTS)}
 
 
 @pytest.mark.rows(ci={"mutant": FIRST_BY_PATTERN.values()})
-@pytest.mark.thorough
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_mutant_fails_its_check(mutant, simulate):
     with installed(mutant):
@@ -31,7 +32,6 @@ def test_every_edit_applies():
         assert edited_sources(mutant)
 
 
-@pytest.mark.thorough
 def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
     (bug,) = (bug for bug in planted_bugs() if str(bug) == "two-phase-commit.non-atomic-audit")
     seed = 6

@@ -134,6 +134,7 @@ async def test_body_that_does_not_fit_its_type_is_answered_malformed(node):
     assert "to" in answer["text"]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "line",
     [b"", b"{", b"[]", b'{"src":"n2"}', b'{"src":"n2","body":{}}', b"\xff"],

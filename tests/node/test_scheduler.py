@@ -110,6 +110,7 @@ def test_a_signal_wakes_all_waiters_and_stays_set_until_it_is_cleared(run):
     assert run(script) == [(2, False), (2, False), (4, True), (5, True)]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("outer_s", "inner_s", "expected"),
     [(1, 2, (True, False, 11)), (2, 1, (False, True, 11)), (8, 9, (False, False, 16))],
@@ -224,6 +225,7 @@ def test_no_task_goes_on_after_close():
     assert [*log, *tasks.tasks, *tasks.timers] == []
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     "library",
     [

@@ -20,6 +20,7 @@ def messages_of(pattern: str) -> tuple[str, ...]:
     return message_types(tuple(load_pattern(pattern).roles.values()))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", PATTERNS)
 def test_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -> None:
     handled = {tag_of(kind) for role in load_pattern(name).roles.values() for kind in handler_names(role)}
@@ -34,6 +35,7 @@ def test_messages_of_other_patterns_are_excluded() -> None:
     assert {"write", "write_ok", "error"} <= set(messages_of("multi-paxos"))
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("name", PATTERNS)
 def test_fault_can_wait_for_every_event_that_the_pattern_declares(name: str) -> None:
     pattern = load_pattern(name)

@@ -8,6 +8,7 @@ from tests.conftest import SHIPPED_PATTERNS
 from tests.patterns.expectations import EXPECTATIONS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", SHIPPED_PATTERNS)
 def test_pattern_has_checks_a_broken_variant_an_experiment_and_expectations(name):
     pattern = load_pattern(name)

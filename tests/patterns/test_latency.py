@@ -23,6 +23,8 @@ from tests.patterns.expectations import (
     TRIP,
 )
 
+pytestmark = pytest.mark.thorough
+
 # The rate is no divisor of any timer, so that operations arrive at all moments between two heartbeats.
 NO_FAULTS = f"""
 name = "no-faults"
@@ -68,7 +70,6 @@ def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate
     assert_latencies(run, EXPECTATIONS[pattern].latencies_ms)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "option", "expected"),
     [
@@ -83,7 +84,6 @@ def test_latency_with_other_options(pattern, option, expected, simulate):
     assert_latencies(run, expected)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "bully", "ring"])
 def test_client_does_not_wait_for_a_periodic_round_that_is_under_way(pattern, simulate):
     always_under_way = f"system.options.heartbeat_interval='{TRIP - 1}ms'"

@@ -209,11 +209,13 @@ class Proposer:
     assert len(find_racy_sends(source, mutable_attributes={"ballot"})) == count
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", PATTERN_FILES, ids=lambda path: f"{path.parent.name}/{path.name}")
 def test_pattern_uses_only_the_role_api(path: Path) -> None:
     assert find_violations(path.read_text()) == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "source",
     [

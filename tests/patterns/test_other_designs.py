@@ -52,6 +52,7 @@ def run(condition, reaction, roles="dict", members=None):
     return chaosctl.run("other.toml", simulate=True, seed=1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("condition", "reaction"), [("follows", REFUSE), ("follows and not is_late", IGNORE)])
 @pytest.mark.parametrize(("roles", "verdict"), [("dict", "pass"), ("AlwaysResponding", "fail")])
 def test_a_node_may_refuse_or_wait_unless_its_pattern_promises_more(condition, reaction, roles, verdict):
@@ -73,6 +74,7 @@ def test_a_protocol_that_is_stuck_for_good_fails(condition, reaction):
     assert result.checks["progress"].result == "fail", result.why
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("members", "verdict"), [(["n1", "n2"], "pass"), (["n1", "n2", "n3"], "fail")])
 def test_only_a_removed_node_may_stay_silent(members, verdict):
     progress = run("self.node_id == 'n3'", IGNORE, members=members).checks["progress"]

@@ -1,5 +1,6 @@
 """The arithmetic on spans agrees with the arithmetic on the sets of their nanoseconds."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ def nanoseconds(spans):
     return [time_ns for span in spans for time_ns in range(*span)]
 
 
+@pytest.mark.thorough
 @given(SPANS, SPANS)
 def test_intersection_has_each_common_nanosecond_once(spans, others):
     intersection = intersect_spans(spans[::-1], others[::-1])

@@ -97,6 +97,7 @@ def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, wri
     assert (sentence in reasons(run)) if sentence else ("lost" not in reasons(run))
 
 
+@pytest.mark.rows(quick=6)
 @pytest.mark.parametrize("workload", ["key-value", "g-set", "g-counter"])
 @pytest.mark.parametrize(("leaders", "is_lost"), [(["n1"], False), (["n2"], True), (["n1", "n2"], True), ([], True)])
 def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(judged, workload, leaders, is_lost):
@@ -127,6 +128,7 @@ def test_a_message_that_came_twice_is_the_first_answer(judged):
     assert "set a promise in [expect]: at-least-once, " in summary.reasons[-1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("info", "promises"),
     [
@@ -143,6 +145,7 @@ def test_a_failure_names_the_promises_that_the_file_may_still_set(judged, info, 
     assert summary_of(run).reasons[-1] == f"If this is by design, set a promise in [expect]: {promises}."
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "operations",
     [LOST_IN_PARTITION, LOST_IN_CRASH, "100 n1 w1; 200 n1 w2; end n1 r2; end n2 r1"],
@@ -163,6 +166,7 @@ def test_no_promise_is_named_for_a_loss_that_only_a_check_has_seen(store, counte
     assert ("promise" in reasons(store(service("queue"), verdict))) == is_named
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("operations", "promise", "crash_keys", "is_allowed"),
     [
@@ -179,6 +183,7 @@ def test_no_check_fails_for_a_loss_that_a_promise_allows(judged, operations, pro
     assert (list(result.waived) if is_allowed else result.violated) == ["linearizable", "durability"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "operations",
     [
@@ -192,6 +197,7 @@ def test_an_allowed_loss_excuses_no_other_anomaly_of_its_key(judged, operations)
     assert judged(builder).verdict.violated == ["linearizable"]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("changes", "cause"),
     [
@@ -210,6 +216,7 @@ def test_the_missing_fsync_is_named(judged, changes, cause):
     assert text.count("The power cut") == 1
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("reads", "blame", "advice"),
     [
@@ -281,6 +288,7 @@ def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(j
     assert "8 earlier faults" in page.render(run)
 
 
+@pytest.mark.thorough
 def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
     builder = history(service(), "100 n1 w1; 900 n1 w2; 2000 n1 r1; 2100 n2 r1; end n1 r1; end n2 r1")
     builder.fault(200, 300, "pause", name="earlier", targets=["n2"]).fault(1000, 1200, targets=list(NODES))
@@ -305,6 +313,7 @@ def answers(run):
     return [re.findall(r"([\w-]+): ", row.value) if row.name == "fault" else row.value.split()[-1] for row in rows]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("later", ["2500 n1 r2", "2500 n1 w3; 2600 n2 r3"], ids=["read again", "overwritten"])
 def test_a_stale_read_does_not_date_a_loss(judged, later):
     run = judged(with_faults(history(service(), f"{STALE_IN_PARTITION}; {later}; {ALL_GONE}")))

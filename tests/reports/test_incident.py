@@ -90,6 +90,7 @@ def test_the_steps_of_run_include_the_violation_of_a_correct_pattern(simulated):
     assert re.search(r"! aborts(.|\n)*! commits", first_screen_of(simulated("two-phase-commit/heuristic-abort")))
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("render", [report_of, first_screen_of])
 def test_a_long_report_ends_with_its_verdict_and_damage(simulated, render):
     last_line = render(simulated("outbox/not-idempotent")).splitlines()[-1]
@@ -108,6 +109,7 @@ def test_no_step_of_another_transaction_stands_between_those_of_the_one_that_is_
     assert summary.consistency.value.startswith("no partial commit")
 
 
+@pytest.mark.thorough
 def test_a_node_that_crashed_while_paused_does_not_resume(simulated):
     pause = '{ kind = "pause", target = "n2", at = "200ms", duration = "700ms" }'
     crash = '{ kind = "crash", target = "n2", at = "400ms", duration = "100ms" }'
@@ -137,6 +139,7 @@ def test_a_rejected_command_is_on_the_first_screen_with_its_reason(simulated):
     assert 'n1 rejected the command "promote" at 0.500 s, because it is not the backup' in first_screen_of(run)
 
 
+@pytest.mark.thorough
 def test_a_partial_commit_that_was_visible_for_a_while_is_ruled_out_only_at_the_end(simulated):
     run = simulated(experiment('pattern = "outbox"', more=TWO_TRANSFERS))
     assert summary_of(run).consistency.value.startswith("no partial commit at the end")
@@ -163,6 +166,7 @@ def test_only_checks_that_cite_the_same_incident_share_an_entry(store):
     assert groups == {"first": ["same-transfer", "same-event"], "other-transfer": [], "other-event": []}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("verdict", "ending"),
     [
@@ -184,6 +188,7 @@ def test_every_kind_of_fault_can_be_told_in_the_past_tense(kind):
     assert "was injected" not in past_fault_clause(row, ["n1", "n2"], {}), "add its verb to PAST_TENSE"
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("crashed", "touched", "opening"),
     [

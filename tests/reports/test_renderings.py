@@ -37,6 +37,7 @@ def unwrapped(text):
     return " ".join(text.split())
 
 
+@pytest.mark.thorough
 def test_verdict_comes_first(store):
     first, _sentence, answer, *_ = terminal_report(store(*failed_run())).split("\n\n")
     assert "FAIL" in first
@@ -44,6 +45,7 @@ def test_verdict_comes_first(store):
     assert "2 leaders elected in term 1" in answer
 
 
+@pytest.mark.thorough
 def test_worst_checks_come_first(store):
     text = unwrapped(terminal_report(store(*failed_run()), show_all=True))
     order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: monotonic-terms"]
@@ -51,12 +53,14 @@ def test_worst_checks_come_first(store):
     assert positions == sorted(positions)
 
 
+@pytest.mark.thorough
 def test_value_is_not_rounded_up_to_its_threshold(store):
     text = unwrapped(terminal_report(store(*failed_run()), show_all=True))
     assert "availability (faults) 94 %, threshold: at least 95 % (40 samples)" in text
     assert "failover-time not measured, threshold: at most 1" in text
 
 
+@pytest.mark.thorough
 def test_threshold_names_its_type(store):
     builder, verdict = failed_run()
     of_type = {"metric": "abort-rate", "type": "check-back", "phase": "faults"}
@@ -65,6 +69,7 @@ def test_threshold_names_its_type(store):
     assert "abort-rate check-back (faults) 0.750, threshold: at most 0.5 (8 samples)" in text
 
 
+@pytest.mark.thorough
 def test_evidence_has_expectation_findings_and_fault(store):
     text = unwrapped(terminal_report(store(*failed_run()), width=400, show_all=True))
     assert "expected Each term has at most one" in text
@@ -73,6 +78,7 @@ def test_evidence_has_expectation_findings_and_fault(store):
     assert "next chaosctl report --transcript --from 0ms --to 4501ms" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("width", [60, 80, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
 def test_report_respects_width_and_encoding(store, width, encoding):
@@ -86,6 +92,7 @@ def test_report_respects_width_and_encoding(store, width, encoding):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("width", [30, 50, 80])
 def test_no_line_breaks_inside_a_word(store, width):
     builder, verdict = failed_run()
@@ -102,6 +109,7 @@ def test_no_line_breaks_inside_a_word(store, width):
     assert words(width) == words(400)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "render",
     [
@@ -123,12 +131,14 @@ def test_busy_machine_is_reported(store, render):
     assert "disturb" not in terminal_report(store(RunBuilder().call(0, 5), verdict | {"disturbance": ""}))
 
 
+@pytest.mark.thorough
 def test_terminal_escapes_node_output(store):
     text = terminal_report(store(*failed_run()), width=400, force_terminal=True, color_system="truecolor")
     assert "\x1b[2J" not in text
     assert "\\x1b[2J[red]*n3*" in text
 
 
+@pytest.mark.thorough
 def test_no_color_keeps_all_text(store, monkeypatch):
     run = store(*failed_run())
     plain = terminal_report(run)
@@ -146,6 +156,7 @@ def test_unfinished_run_has_no_verdict(store):
         assert "did not finish" in text
 
 
+@pytest.mark.thorough
 def test_expected_failure_is_marked(store):
     builder, verdict = failed_run()
     run = store(builder, verdict | {"expected": "fail", "as_expected": True})
@@ -154,6 +165,7 @@ def test_expected_failure_is_marked(store):
     assert "not as expected" in terminal_report(run).splitlines()[0]
 
 
+@pytest.mark.thorough
 def test_problems_list_idle_faults_and_bad_nodes(store):
     builder, verdict = failed_run()
     builder.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")
@@ -164,6 +176,7 @@ def test_problems_list_idle_faults_and_bad_nodes(store):
     assert "n2: malformed-line 3x" in text
 
 
+@pytest.mark.thorough
 def test_metrics_table_has_phases_and_sides(store):
     builder, verdict = failed_run()
     run = store(builder, verdict)
@@ -188,6 +201,7 @@ def test_a_damaged_message_log_hides_no_verdict(store):
     assert "invalid row" in text
 
 
+@pytest.mark.thorough
 def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
     text = markdown.render(store(*failed_run()))
     assert text.startswith("## ✗ FAIL: by-hand (expected pass)\n")
@@ -234,6 +248,7 @@ def test_a_run_without_faults_has_one_column_of_metrics(store):
     assert [row.split() for row in lines] == [["availability,", "timeout", "1", "s", "100", "%"]]
 
 
+@pytest.mark.thorough
 def test_evidence_does_not_repeat_the_time(store):
     builder, verdict = failed_run()
     verdict["checks"]["election-safety"]["evidence"] = [
@@ -243,6 +258,7 @@ def test_evidence_does_not_repeat_the_time(store):
     assert line.count("4.600 s") == 1
 
 
+@pytest.mark.thorough
 def test_a_threshold_line_marks_a_lower_bound(store):
     builder, verdict = failed_run()
     bound = {

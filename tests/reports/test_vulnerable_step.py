@@ -69,6 +69,7 @@ def test_a_fault_shows_the_cost_or_gets_advice_that_does(simulate, pattern, faul
     check_statement_and_advice(simulate, pattern, FAULTS[fault])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["crash-n1", "pause-n1", "isolate-n1", "crash-all"])
 @pytest.mark.parametrize("pattern", METRICS)
 def test_a_fault_after_the_only_transfer_is_aimed_at_it(simulate, pattern, fault):
@@ -78,6 +79,7 @@ def test_a_fault_after_the_only_transfer_is_aimed_at_it(simulate, pattern, fault
     assert check_statement_and_advice(simulate, pattern, FAULTS[fault], "workload={}", script)
 
 
+@pytest.mark.thorough
 def test_a_transfer_that_runs_into_the_end_of_a_fault_was_caught(simulate):
     script = with_script(transfer(1), transfer(1, at="1200ms"))
     run = simulate(experiment("outbox"), 1, ["workload={}", script, with_faults(CRASH | {"target": "n2"})])

@@ -103,6 +103,7 @@ def _own_files(_each_test_works_in_its_own_folder):
     Path("counter.toml").write_text(FILE)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("settings", "counts"),
     [
@@ -186,6 +187,7 @@ def test_jitter_costs_raft_at_most_its_longest_round_trip_unless_it_reorders(sim
     assert simulate(without_order, seed=1).metric("latency-p99") > 92
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("is_declared", "settings", "problem"),
     [

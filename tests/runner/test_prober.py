@@ -36,6 +36,7 @@ def test_only_a_key_without_any_answer_is_unserved(stuck):
     assert [failure.key for failure in trio.run(prober.probe_keys, 45)] == stuck
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(("first_round_with_write", "unserved"), [(0, ["write"]), (5, ["write"]), (1000, [])])
 def test_an_old_failure_counts_only_if_a_probe_repeats_it(first_round_with_write, unserved):
     workload = Mock(kind_of=lambda call: call.f, keys_of=lambda _call: [], exhaustible=())

@@ -40,6 +40,7 @@ def by_region(run, metric, phase="all"):
     return [run.metric(metric, phase=phase, region=region) for region in NAMES]
 
 
+@pytest.mark.thorough
 def test_clients_pay_the_round_trip_to_their_nearest_node(simulate):
     run = simulate(REGIONS)
 
@@ -81,6 +82,7 @@ AFTER_ONE_TIMEOUT = 1 - 0.5 / 2
 """The clients in asia use us, and need a timeout to notice that it has become unreachable."""
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("fault", "shares"),
     [

@@ -69,6 +69,7 @@ def mask_byte_by_byte(text: str) -> str:
     return b"".join(chunks).decode()
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "leak",
     [
@@ -127,6 +128,7 @@ def test_no_command_runs_code_that_a_run_folder_names(run_folder, tmp_path, syst
         assert not mark.exists(), command
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", ["history.jsonl", "run.json", "experiment.toml", ".", ".."])
 def test_no_command_reads_through_a_link(run_folder, tmp_path, name):
     original = (run_folder / name).resolve()

@@ -97,6 +97,7 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     assert json.loads((finished.folder / "run.json").read_text())["slowdown"] == slowdown
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("longest_s", "mean_s", "overrides", "slowdown"),
     [
@@ -226,6 +227,7 @@ def test_a_pass_is_repeated_for_its_metrics_only_if_they_are_disturbed(is_short,
     assert slow_motion.slowdown_to_repeat(fake_run(needs=3, is_short=is_short), 1, needs_metrics=True) == slowdown
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "options", "seconds", "option"),
     [
@@ -243,6 +245,7 @@ def test_only_true_timeouts_limit_a_stall(pattern, options, seconds, option):
     assert plan.tolerance.max_harmless_stall == (pytest.approx(seconds), f"system.options.{option}")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", ["no-standby", "hot-manual", "hot-automatic", "cold-manual", "cold-automatic"])
 def test_the_standby_experiments_need_no_finer_timing_than_an_election(name):
     """Five nodes on an idle machine wait for each other for a few milliseconds all the time."""

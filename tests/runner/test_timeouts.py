@@ -97,6 +97,7 @@ def test_heartbeats_stay_shorter_than_a_configured_timeout():
     assert 3 * lengths["heartbeat_interval"] < lengths["failure_timeout"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("option", ["reconcile_interval", "lock_timeout"])
 def test_grace_ignores_an_effectively_infinite_timeout(option):
     text = on_slow_network("outbox")
@@ -124,6 +125,7 @@ network.links = [{", ".join(f"{{ {rule} }}" for rule in rules)}]
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("rules", "factor", "client_timeout_s"),
     [
@@ -172,6 +174,7 @@ def test_the_first_screen_says_if_elections_cannot_succeed_in_time(tmp_path, lat
     assert ("within a round trip of 240 ms between n1 and n3. Elections" in output) is is_warned
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "multi-paxos"])
 @pytest.mark.parametrize(
     ("options", "latency", "longest_s"),

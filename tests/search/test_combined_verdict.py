@@ -92,6 +92,7 @@ def exit_code_of(command, columns):
     return Comparison(columns, range(2), "simulation").exit_code
 
 
+@pytest.mark.thorough
 def test_a_missed_threshold_is_not_as_expected_although_the_expected_failure_is_undecided():
     assert judged(Drawn("unknown", other="fail", limit="fail"), "fail").exit_code == 1
 
@@ -136,6 +137,7 @@ def test_commands_agree_with_run(columns, expected):
             assert code == 0, command
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("expected", EXPECTATIONS)
 def test_a_run_error_is_never_forgiven(command, expected):
@@ -152,6 +154,7 @@ def test_documents_name_the_limit_and_the_seed_that_an_expected_failure_does_not
     assert as_document(Comparison([good, bad], range(2), "simulation"))["unexcused"] == [f"bad: {text}"]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("option", ["--vary", "--set"])
 def test_a_compared_file_need_be_valid_only_with_its_overrides(option, monkeypatch):
     monkeypatch.setattr(Pool, "run", lambda _pool, jobs: ((job, simulate_job(job)) for job in jobs))

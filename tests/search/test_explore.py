@@ -120,6 +120,7 @@ def test_a_node_on_processes_gets_faults_although_its_file_has_none():
     assert load_file(next(Path("results").glob("*/latest/experiment.toml")), catalogue()).faults
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("arguments", [f"{SCRIPTED} --resume", f"{SCRIPTED} --all", f"{ECHO} --limit 1"])
 def test_an_option_without_an_effect_is_refused(arguments):
     with pytest.raises(BadInput, match=shlex.split(arguments)[1]):
@@ -129,6 +130,7 @@ def test_an_option_without_an_effect_is_refused(arguments):
 # When it passes.
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("unknown_count", "exit_code"), [(2, 0), (3, 4)])
 def test_passed_single_faults_do_not_make_up_for_unknown_seeds(workers, unknown_count, exit_code):
     workers.verdict_of = lambda job: "unknown" if job.swarm and job.seed < unknown_count else "pass"

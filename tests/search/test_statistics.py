@@ -26,6 +26,7 @@ def draw_samples(seed, difference):
     return first, second
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("difference", [0, 8])
 def test_interval_covers_the_true_difference(difference):
     intervals = [bootstrap_interval(*draw_samples(seed, difference)) for seed in range(REPETITIONS)]
@@ -33,6 +34,7 @@ def test_interval_covers_the_true_difference(difference):
     assert covered >= 0.85 * REPETITIONS  # 95 % on average.
 
 
+@pytest.mark.thorough
 def test_interval_excludes_zero_for_a_real_difference():
     intervals = [bootstrap_interval(*draw_samples(seed, 8)) for seed in range(REPETITIONS)]
     above_zero = sum(low > 0 for low, _high in intervals)
@@ -67,6 +69,7 @@ def test_separated_samples_need_four_seeds(seeds, is_significant):
     assert not is_significantly_higher(low, high, 0.025)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("failures", "runs", "interval"),
     [

@@ -72,6 +72,7 @@ def sweep_with(experiment, *results, swarm=False):
     return Sweep(experiment, SweepOptions(is_exploration=swarm), list(results))
 
 
+@pytest.mark.thorough
 def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
     options = SweepOptions(count=4)
     interrupted = run_sweep(failing_experiment, options, InlinePool(interrupted_after=2), tmp_path)
@@ -88,6 +89,7 @@ def test_interrupted_sweep_resumes(failing_experiment, tmp_path):
     assert resumed.with_verdict("fail") == uninterrupted.with_verdict("fail")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])
 def test_changed_sweep_starts_again(change, failing_experiment, tmp_path, monkeypatch):
     interrupt_sweep(failing_experiment, tmp_path)
@@ -108,6 +110,7 @@ def test_a_sweep_that_has_ended_is_not_resumed(passing_experiment, tmp_path):
     assert run_sweep(passing_experiment, options, InlinePool(passed), tmp_path).resumed_count == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("edits", "options"),
     [({"duration": 0.7}, SweepOptions(count=4)), ({}, SweepOptions(count=2)), ({}, SweepOptions(4, 4))],
@@ -137,6 +140,7 @@ def test_until_fail_stops_at_the_first_failure(passing_experiment, tmp_path):
     assert workers.seeds_run == [0, 1, 2, 3, 4]
 
 
+@pytest.mark.thorough
 def test_time_limit_ends_the_sweep(passing_experiment, tmp_path):
     state = run_sweep(
         passing_experiment, SweepOptions(first_seed=7, count=None, seconds=0.05), InlinePool(passed), tmp_path
@@ -161,6 +165,7 @@ def test_repeated_worker_crashes_abort(passing_experiment, tmp_path):
         run_sweep(passing_experiment, SweepOptions(count=1000), workers, tmp_path)
 
 
+@pytest.mark.thorough
 def test_failures_are_grouped_and_kept(failing_experiment, tmp_path):
     state = run_sweep(failing_experiment, SweepOptions(first_seed=3, count=3), InlinePool(), tmp_path)
     folders = keep_failures(state, tmp_path)
@@ -170,6 +175,7 @@ def test_failures_are_grouped_and_kept(failing_experiment, tmp_path):
     assert all((folder / "verdict.json").exists() for folder in folders.values())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("results", "code"),
     [
@@ -280,6 +286,7 @@ def test_a_real_system_runs_every_seed_again_because_its_program_may_have_change
     assert run_sweep(experiment, SweepOptions(count=4), InlinePool(passed), tmp_path).resumed_count == 0
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("failures", "runs", "between"), [(3, 5, (0.147, 0.947)), (5, 5, (0.478, 1)), (1, 100, (0.0003, 0.0545))]
 )
@@ -290,6 +297,7 @@ def test_failures_of_a_real_system_bound_its_failure_rate(failures, runs, betwee
     assert document["rate_between"] == pytest.approx(between, abs=0.0005)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "damaged",
     [b'{"seed":1,"ver', b'{"seed":"1"}', b'{"why":"\xff"}', b""],

@@ -58,6 +58,7 @@ def chaosctl(command):
     return CliRunner().invoke(app, command)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("command", "advice"),
     [

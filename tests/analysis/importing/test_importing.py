@@ -330,6 +330,7 @@ def test_an_error_contains_no_control_characters(import_text):
     assert "\x1b" not in str(raised.value)
 
 
+@pytest.mark.thorough
 def test_any_number_of_tags_is_dropped(import_text):
     imported = import_text(EDN.replace(":value 1", ":value " + "#tag " * 5000 + "1"))
     assert imported.recording.operations[0].value == 1

@@ -99,6 +99,7 @@ def test_operations_that_move_during_the_first_election_add_no_latency(simulate)
     assert 80 < run.metric("latency-max") < 90
 
 
+@pytest.mark.thorough
 def test_first_operation_counts_if_a_fault_interrupts_it(simulate):
     run = simulate("two-phase-commit/log-after-send")
     assert (run.metric("availability"), run.metric("availability", phase="faults")) == (0, 0)
@@ -183,6 +184,7 @@ def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     assert run.metric("availability") == 1
 
 
+@pytest.mark.thorough
 def test_the_gap_between_two_faults_is_no_fault():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000).fault(6000, 7000), fails=lambda ms: ms // 1000 in (1, 6))
     assert [run.value("availability", phase=phase) for phase in ("faults", "after")] == [0, 1]
@@ -201,6 +203,7 @@ def test_final_reads_and_late_answers_do_not_raise_availability():
 # Outages and recovery.
 
 
+@pytest.mark.thorough
 def test_idle_time_after_an_outage_does_not_count():
     run = RunBuilder().fault(1000, 2000).call(6000, 10)
     for ms in range(0, 2000, 10):
@@ -209,6 +212,7 @@ def test_idle_time_after_an_outage_does_not_count():
     assert run.metric("downtime").bounds == about([1, 5], tolerance=0.03)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fails", "verdict"),
     [
@@ -234,6 +238,7 @@ def test_an_operation_that_fails_and_is_never_sent_again_may_be_down_for_the_who
     assert 'add "for read"' in of_all.why
 
 
+@pytest.mark.thorough
 def test_outages_of_two_partitions_are_not_added_up():
     run = call_every_100_ms(RunBuilder(), node="n2")
     for start_ms in (1000, 5000):
@@ -242,6 +247,7 @@ def test_outages_of_two_partitions_are_not_added_up():
     assert [run.value("downtime", side=side) for side in ("", "majority", "minority")] == [0, 0, 1]
 
 
+@pytest.mark.thorough
 def test_an_outage_can_outlast_its_partition():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000, "partition", groups=[["n2"], ["n1", "n3"]]))
     call_every_100_ms(run, fails=lambda ms: 1000 <= ms < 5000, node="n2")
@@ -249,6 +255,7 @@ def test_an_outage_can_outlast_its_partition():
     assert run.value("downtime", side="minority", phase="faults") == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("last_failure_ms", "is_lower_bound"), [(3500, False), (END_MS - 100, True)])
 def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure_ms, is_lower_bound):
     run = call_every_100_ms(RunBuilder().fault(1000, 2000), node="n2")
@@ -261,6 +268,7 @@ def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure
 # Requests that succeed in time, but after their fault.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "availability"),
     [

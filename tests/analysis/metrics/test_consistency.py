@@ -10,6 +10,7 @@ from tests.analysis.metrics.stores import Store
 from tests.analysis.metrics.values import AtLeast, claim, claim_of, claims_by_phase
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("store", "stale_share"),
     [
@@ -31,6 +32,7 @@ def test_siblings_are_counted_in_one_answer():
     assert Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("reads", "lost"),
     [
@@ -112,6 +114,7 @@ def test_lost_writes_can_be_recomputed_from_the_reference(simulate, keys):
     assert min(ack.time for ack in lost) > 1e9
 
 
+@pytest.mark.thorough
 def test_a_stale_read_counts_for_the_side_of_its_node():
     store = Store().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]).write(0, 1).write(20, 2)
     store.read(500, 2).read(1100, 1).read(1200, 2).read(1300, 2, node="n2").read(FINAL_READ_MS, 1, final=True)

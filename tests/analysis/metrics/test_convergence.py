@@ -12,6 +12,7 @@ def with_write(acknowledged_ms=1000):
     return Store().write(acknowledged_ms - 10, 1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("reads", "expected"),
     [
@@ -48,6 +49,7 @@ def test_only_acknowledged_writes_have_to_converge():
     assert claim(Store().write(0, 1, outcome="info:net-timeout").read(100, 1), "convergence-time") is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("versions", "expected"),
     [

@@ -73,6 +73,7 @@ def planted(name):
 
 
 @pytest.mark.rows(ci=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("name", "rate", "timeout"), [(name, *clients) for name in PLANTED for clients in CLIENTS])
 def test_every_client_measures_the_planted_outage(simulate, name, rate, timeout):
     run = simulate(planted(name), 1, [f"workload.rate={rate}", f"workload.timeout={timeout}"])
@@ -107,6 +108,7 @@ def test_an_overload_that_ends_only_with_the_load_is_a_lower_bound(simulate):
 # Outages of a model, whose every operation is known.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("dead_keys", [2, 5, 8])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_dead_shard_is_a_share_over_a_period(dead_keys, seed):
@@ -117,11 +119,13 @@ def test_a_dead_shard_is_a_share_over_a_period(dead_keys, seed):
     assert (period.end_ns - period.start_ns) / MS / 1000 == close_to(3)
 
 
+@pytest.mark.thorough
 def test_outages_in_quick_succession_are_counted_and_added_up():
     value = downtime(modelled(lambda at_ms, *_: 1200 <= at_ms < 4200 and at_ms % 600 < 500))
     assert (value.value, value.extra["outages"], value.extra["total_s"]) == (close_to(0.5), 5, close_to(2.5))
 
 
+@pytest.mark.thorough
 def test_no_rate_proves_a_downtime_of_zero():
     run = modelled(between(0, 0))
     assert [judged(run, max=limit).result for limit in (0, 0.01, 0.1)] == ["unknown", "unknown", "pass"]
@@ -150,11 +154,13 @@ def test_failed_probes_prove_an_outage_while_the_load_is_held_back():
     assert judged(run, max=1.5).result == "fail"
 
 
+@pytest.mark.thorough
 def test_a_later_fault_does_not_cut_an_outage_short():
     run = modelled(between(1000, 2000)).fault(1000, 1100, name="first").fault(1200, 1300, name="second")
     assert run.value("downtime", fault="first") == close_to(1)
 
 
+@pytest.mark.thorough
 def test_a_node_stays_cut_off_when_its_partition_changes_shape():
     run = modelled(between(1000, 4000, lambda _f, node, _key: node == "n1"))
     run.fault(1000, 2500, "partition", groups=[["n1"], ["n2", "n3"]])
@@ -162,6 +168,7 @@ def test_a_node_stays_cut_off_when_its_partition_changes_shape():
     assert run.value("downtime", side="minority") == close_to(3)
 
 
+@pytest.mark.thorough
 def test_the_outages_of_a_recurring_fault_do_not_explain_each_other():
     run = modelled(lambda at_ms, *_: 1000 <= at_ms < 4000 and at_ms % 200 < 150)
     for at_ms in range(1000, 4000, 200):
@@ -176,6 +183,7 @@ def test_a_time_in_which_nobody_asked_is_no_proven_downtime():
     assert judged(run, max=1).result == "unknown"
 
 
+@pytest.mark.thorough
 def test_frequent_reads_prove_nothing_about_a_rare_kind():
     run = modelled(between(0, 0))
     assert [judged(run, f=f, max=0.3).result for f in ("read", "cas")] == ["pass", "unknown"]

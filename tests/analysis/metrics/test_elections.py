@@ -53,6 +53,7 @@ def test_messages_per_election_needs_message_types_and_a_winner(types):
 ISOLATE_N1 = {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n1"]]}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("events", "seconds", "leader", "stepped_down"),
     [
@@ -145,6 +146,7 @@ def test_leader_convergence_needs_time_after_the_heal(healed_ms, expected):
     assert claim(run, "leader-convergence-time") == expected
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("start_ms", "fault", "expected"),
     [

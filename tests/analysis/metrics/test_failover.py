@@ -11,6 +11,7 @@ from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.analysis.metrics.values import AtLeast, Between, claim, claim_of
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "is_failover"),
     [
@@ -92,6 +93,7 @@ def reactions(run, name):
     return [(entry["fault"], entry["seconds"]) for entry in measured.extra["each"]]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("alarms_ms", "expected"),
     [
@@ -149,6 +151,7 @@ def test_only_the_failover_that_the_repair_cut_off_is_listed_as_a_lower_bound():
     assert [entry.get("at_least") for entry in run.metric("failover-time").extra["each"]] == [None, True]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("faults", "cause"),
     [
@@ -202,6 +205,7 @@ def test_polling_does_not_shorten_a_failover_that_never_happened():
     assert (claim_of(measured), measured.bounds[0]) == (AtLeast(9), 9)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("again", ["", '{ kind = "operator", command = "promote", target = "n2", at = "1.5s" }'])
 def test_the_command_that_promotes_a_standby_is_no_fault_on_it(simulate, again):
     """When the old primary returns at 2 s, the new one starts another term. That is no failover after the command."""

@@ -19,6 +19,8 @@ from tests.analysis.metrics.truths import (
     measure,
 )
 
+pytestmark = pytest.mark.thorough
+
 # Failovers.
 
 

@@ -31,6 +31,7 @@ def test_percentiles_are_by_nearest_rank():
     assert percentiles == [0, 1, 2, 200, inf]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("failure", "expected", "counted_as", "samples"),
     [
@@ -49,6 +50,7 @@ def test_a_failure_counts_if_its_client_had_to_wait(failure, expected, counted_a
     assert slowest.extra == {counted_as: 1}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("successes_ms", "failures", "expected"),
     [
@@ -67,6 +69,7 @@ def test_the_median_is_a_lower_bound_if_failures_could_decide_it(successes_ms, f
     assert claim(with_latencies(successes_ms, failures), "latency-p50") == expected
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("is_repaired", "expected"), [(False, 500), (True, AtLeast(500))])
 def test_a_response_that_waited_for_the_repair_gives_a_lower_bound(is_repaired, expected):
     run = with_latencies([10] * 3).fault(6000, 8000, "pause", targets=["n1"], is_cut_short=is_repaired)

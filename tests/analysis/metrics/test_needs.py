@@ -18,6 +18,7 @@ def load_with_threshold(metric, text):
     )
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("metric", "suitable", "unsuitable", "reason"),
     [

@@ -6,6 +6,7 @@ from chaosctl.analysis.metrics import METRICS, load
 from tests.analysis.metrics.leaders import Election, with_leaders
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", METRICS)
 def test_every_metric_has_a_description_and_a_unit(name):
     metric = load(name)
@@ -15,6 +16,7 @@ def test_every_metric_has_a_description_and_a_unit(name):
     assert set(load(name).dimensions) <= {"phase", "side", "f", "node", "region", "fault"}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", METRICS)
 def test_metrics_use_only_their_declared_dimensions(name):
     run = with_leaders(Election(1500, "n2", term=2)).fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]])

@@ -21,6 +21,7 @@ def run_with_commits(commits: list[tuple[int, str, str]]) -> RunBuilder:
     return run
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("commits", "audit_ms", "fractured", "dirty"),
     [

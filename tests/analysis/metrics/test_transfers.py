@@ -17,6 +17,7 @@ def with_commits(*commits):
 COMPENSATED = [(1000, "n1", "g"), (1200, "n2", "g"), (1400, "n2", "g/back"), (1600, "n1", "g/back")]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("audit_ms", "node", "fractured", "dirty"),
     [

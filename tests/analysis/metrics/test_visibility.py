@@ -142,6 +142,7 @@ DATA_TYPES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", DATA_TYPES)
 def test_late_writes_are_stale_but_not_lost(workload):
     writes, read, request, after_all, after_first = DATA_TYPES[workload]
@@ -174,6 +175,7 @@ def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
     ) == at_least(0)
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 1, at_least(1)), (1, 2, at_least(0))]
 )
@@ -201,6 +203,7 @@ def test_an_append_missing_before_a_later_one_is_lost():
     assert measure(run_of_steps("txn-list-append", *steps), "lost-writes") == at_least(1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("workload", "f", "values"), [("g-counter", "add", [1, 1, 1]), ("key-value", "write", [[0, 1], [0, 2], [0, 3]])]
 )

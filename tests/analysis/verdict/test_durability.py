@@ -50,6 +50,7 @@ def limit(count):
 # A loss is visible.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 6))
 @pytest.mark.parametrize("options", ["keys = 1, reads = 0", "keys = 5, reads = 0.5"])
 def test_later_writes_do_not_hide_the_loss_of_a_single_write(options, seed):
@@ -58,6 +59,7 @@ def test_later_writes_do_not_hide_the_loss_of_a_single_write(options, seed):
     assert result.metrics.value("lost-writes") == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 4))
 @pytest.mark.parametrize("reads", [0.05, 0.5])
 @pytest.mark.parametrize("count", [3, 12])
@@ -67,6 +69,7 @@ def test_the_bounds_of_lost_writes_contain_the_true_number(count, reads, seed):
     assert 0 < lost.value <= count <= lost.extra.get("at_most", lost.value)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("kind", ["txn-rw-register", "txn-list-append"])
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_later_transactions_do_not_hide_a_loss(kind, seed):
@@ -75,6 +78,7 @@ def test_later_transactions_do_not_hide_a_loss(kind, seed):
     assert result.checks["durability"].result == "fail"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("canaries", [0, 10])
 def test_many_faults_leave_the_files_keys_in_use_and_the_final_reads_bounded(canaries):
     faults = '{ kind = "pause", target = "n2", at = "100ms", every = "100ms", duration = "50ms" }'
@@ -84,6 +88,7 @@ def test_many_faults_leave_the_files_keys_in_use_and_the_final_reads_bounded(can
     assert len({row.value[0] for row in result.history if row.final}) == 2 + canaries
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_later_faults_use_up_the_canaries_but_destroy_no_evidence(seed):
     wipe = '{ kind = "crash", target = "n1", at = "100ms", duration = "10ms", disk = "wipe" }'
@@ -93,6 +98,7 @@ def test_later_faults_use_up_the_canaries_but_destroy_no_evidence(seed):
     assert "canary keys were used up" in screen(SINGLE, pauses, "options = { canaries = 10 }")
 
 
+@pytest.mark.thorough
 def test_a_script_gets_no_canaries_and_its_own_keys_are_read_back():
     file = Path("script.toml")
     file.write_text(f"""system = {{ {SINGLE} }}
@@ -103,12 +109,14 @@ workload.script = [{{ at = "900ms", node = "n1", f = "write", value = ["mine", 1
     assert result.checks["durability"].result == "fail"
 
 
+@pytest.mark.thorough
 def test_a_run_without_writes_does_not_claim_that_none_was_lost():
     text = screen(SINGLE, f"{{ {CRASH} }}", "options.reads = 1")
     assert "durability was not tested" in text
     assert "no write lost" not in text
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("kind", ["set", "counter"])
 def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides(kind):
     faults = '{ kind = "partition", shape = "isolate", target = "n1", at = "1s" }'
@@ -124,6 +132,7 @@ def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides
 # Only the file can accept a loss.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (EVENTUAL, ISOLATION)])
 def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts_it(system, faults):
     text = screen(system, faults)
@@ -136,6 +145,7 @@ def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts
     assert simulate(system, faults, rest=limit(int(advised) - 1)).verdict != "pass"
 
 
+@pytest.mark.thorough
 def test_the_screen_says_if_its_threshold_would_leave_another_failure():
     system = 'pattern = "primary-backup", options = { failover = "automatic" }'
     warnings = set()
@@ -149,23 +159,27 @@ def test_the_screen_says_if_its_threshold_would_leave_another_failure():
     assert warnings == {True, False}
 
 
+@pytest.mark.thorough
 def test_an_erased_disk_is_no_trade_off():
     text = screen(EVENTUAL, '{ kind = "crash", target = "all", at = "1s", duration = "100ms", disk = "wipe" }')
     assert "✗ FAIL" in text
     assert "trade-off" not in text
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("seed", range(1, 9))
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (SINGLE, losing_last(6))])
 def test_a_generous_rpo_passes_in_every_seed(system, faults, seed):
     assert simulate(system, faults, rest=limit(25), seed=seed).verdict == "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_a_limit_below_the_true_loss_never_passes(seed):
     assert simulate(SINGLE, losing_last(12), "options.reads = 0.1", limit(11), seed=seed).verdict != "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "expect",
     [

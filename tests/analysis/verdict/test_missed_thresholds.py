@@ -34,6 +34,7 @@ def judge(run, metric, **keys):
     return result
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("count", "failure", "metric", "bounds", "expected", "value"),
     [
@@ -71,6 +72,7 @@ def test_a_latency_says_how_many_operations_timed_out_or_are_left_out():
     assert left_out.startswith("25 operations failed faster")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("metric", "keys"),
     [
@@ -105,6 +107,7 @@ def test_an_outage_and_a_recovery_name_only_their_own_operations():
     assert [evidence.text for evidence in judge(run, "downtime", max=0.1).evidence[1:]] == [expected]
 
 
+@pytest.mark.thorough
 def test_no_operation_is_blamed_if_the_system_did_better_than_demanded():
     assert judge(run_with(25, TIMEOUT), "availability", max=0.5).evidence == []
 
@@ -152,6 +155,7 @@ def test_a_count_for_the_whole_run_includes_the_grace_period(keys, counted):
     assert sentences(run, "operations", type="info", **keys)[0].startswith(counted)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("routes", "at_ms", "description"),
     [
@@ -172,6 +176,7 @@ def test_nodes_are_named_with_the_state_in_which_all_requests_found_them(routes,
     assert f"clients of {description}" in sentences(run, "availability", min=1)[1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("keys", "count"), [({}, 20), ({"fault": "short"}, 10)])
 def test_downtime_cites_the_longest_outage_of_its_selection(keys, count):
     run = RunBuilder().fault(1000, 2000, name="short").fault(4000, 6000, name="long")
@@ -181,6 +186,7 @@ def test_downtime_cites_the_longest_outage_of_its_selection(keys, count):
     assert f"longest outage, {count} operations" in sentences(run, "downtime", max=0.1, **keys)[0]
 
 
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(("phase", "count"), [("all", 3), ("before", 1), ("faults", 2)])
 @pytest.mark.parametrize(("metric", "final_value"), [("stale-reads", 7), ("lost-writes", None)])
 def test_anomalies_are_cited_only_from_the_selected_phase(metric, final_value, phase, count):

@@ -80,6 +80,7 @@ def failed_checks(verdict):
 
 
 @pytest.mark.rows(ci={"name": ["paxos/own-value", "two-phase-commit/presume-commit"]})
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", BROKEN_EXPERIMENTS)
 def test_timing_never_turns_a_failure_into_a_pass(shipped, name):
     """Other timeouts would give another history, so this judges the same one under other conditions."""
@@ -158,6 +159,7 @@ def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
     assert not failed_checks(verdict)
 
 
+@pytest.mark.thorough
 def test_an_operation_that_a_pattern_lacks_is_no_outage():
     _, _, verdict = simulate_text("""
         name = "cas"
@@ -193,6 +195,7 @@ def experiment():
     return plan_of(late_fault_experiment("saga", "crash")).experiment
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("is_suspected", "exit_code"), EXIT_CODES)
 def test_only_a_suspected_seed_makes_a_sweep_unknown(experiment, is_suspected, exit_code):
     sweep = Sweep(experiment, SweepOptions(), with_last_seed_unknown(is_suspected=is_suspected))

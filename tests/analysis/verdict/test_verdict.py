@@ -35,6 +35,7 @@ def _served_run(events: str, **info_fields) -> RecordingBuilder:
 # Checks and expectations.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("events", "expected", "violates", "verdict", "exit_code"),
     [
@@ -173,6 +174,7 @@ def test_the_json_verdict_includes_evidence():
     assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", [name for name in checks.CLASSES if name not in checks.DESCRIPTIONS])
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
     assert_documented_and_unknown_without_data(name)
@@ -200,6 +202,7 @@ WHY_BUSY = (
 )
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "check", "violates", "verdict"),
     [
@@ -255,6 +258,7 @@ ONE_STALL = "!runner machine_busy process=n2 delay_ns=60e6 timeout_ns=50e6 timeo
 RATE_NOT_KEPT = "!runner rate_not_kept late=9 due=100 lag_ns=60e6"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["raft", ""], ids=["pattern", "program"])
 @pytest.mark.parametrize("event", [ONE_STALL, LATE, RATE_NOT_KEPT], ids=["stall", "late", "rate"])
 @pytest.mark.parametrize(
@@ -292,6 +296,7 @@ def test_a_disturbed_run_says_so_and_withholds_only_margins_that_it_can_explain(
     assert (busy.thresholds[0].why == busy.disturbance) == (on_busy_machine == "unknown")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("outage_from_ms", "threshold", "result"),
     [
@@ -313,6 +318,7 @@ def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_fro
     assert verdict.thresholds[0].result == result
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "expect", "verdict"),
     [

@@ -49,6 +49,7 @@ CAUSES = {
 }
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", CAUSES)
 def test_suspect_has_a_key_that_accepts_it_and_no_other(name):
     assert str(CAUSES[name].key) == name
@@ -131,6 +132,7 @@ GROUPS = {
 }
 
 
+@pytest.mark.rows(quick=6)
 @pytest.mark.parametrize(("suspects", "groups"), GROUPS.values(), ids=GROUPS)
 def test_suspects_are_grouped_and_the_worst_come_first(suspects, groups):
     assert [(str(cause), len(group)) for cause, group in group_by_cause(suspects).items()] == list(groups.items())

@@ -95,6 +95,7 @@ def verdict_of(suspects):
     return "unknown" if suspects else "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", CAUSES)
 def test_exactly_the_true_bugs_are_found_and_the_worst_comes_first(name):
     suspects = suspects_in(name, matters=["*"])

@@ -61,6 +61,7 @@ RETRIES = {
 ALL_AT_ONCE = {name: value for columns in RETRIES.values() for name, value in columns.items()}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("aborted", [[], [booked("failed")], [booked("failed", **ALL_AT_ONCE)]])
 def test_columns_that_differ_together_are_settled_by_one_line(aborted):
     run = SHOP.fault([*aborted, booked(**ALL_AT_ONCE), ROOM], ERROR, OK)
@@ -104,6 +105,7 @@ KINDS_OF_TRIAL = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("trial", KINDS_OF_TRIAL.values(), ids=KINDS_OF_TRIAL)
 @pytest.mark.parametrize(("rows", "name"), [(MORE_AUDIT, "audit"), (OTHER_WORKER, "trips.worker")])
 def test_every_kind_of_trial_asks_and_each_answer_decides(trial, rows, name):
@@ -136,6 +138,7 @@ def verdict(run, **expect):
     return explore(run, again=run, expect=expect).verdict
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("matters", "of_counter", "of_bug"),
     [
@@ -170,6 +173,7 @@ def test_a_bug_beside_a_counter_is_reviewed_apart_and_claims_no_harm():
     assert tomllib.loads(line) == {"ignore": ["users.calls", "users.balance"]}
 
 
+@pytest.mark.thorough
 def test_no_line_for_a_counter_hides_a_bug_in_its_table():
     (counter,) = explore(COUNTED).findings
     for expect in ({"ignore": counter.ignore}, {"accept": dict.fromkeys(counter.keys, "It counts attempts.")}):
@@ -183,6 +187,7 @@ def test_a_finding_shows_each_column_that_its_key_accepts():
     assert [row[0] for row in finding.rows[1:]] == ["users.calls", "users.balance (in another trial)"]
 
 
+@pytest.mark.thorough
 def test_a_counted_attempt_is_not_blamed_on_the_work_that_it_has_not_done():
     card = new("cards", amount=5)
     shop = app([user(paid=0), card]).twice([user(calls=2, paid=0), card, card]).declaring("cards")
@@ -287,6 +292,7 @@ def test_nobody_says_that_a_request_with_a_success_gave_up(sent):
     assert "it aborted" in run.fault(left, ERROR).judgement().symptom.title
 
 
+@pytest.mark.thorough
 def test_one_way_to_give_up_is_one_question_whichever_optional_cells_it_has():
     run = saga([booked(), CHARGE])
     for columns in ({}, *RETRIES.values(), ALL_AT_ONCE):
@@ -327,6 +333,7 @@ def test_an_accepted_refund_in_place_of_the_goods_hides_none_beside_them():
     assert verdict(AUDITED.fault([*USUAL_ROWS, refund]), accept=accept) == "unknown"
 
 
+@pytest.mark.thorough
 def test_a_repeat_that_adds_no_row_but_updates_again_neither_passes_nor_fails():
     def retried(*rows):
         return app([audit(), user()]).twice(list(rows)).fault(list(rows), ERROR, OK)
@@ -357,6 +364,7 @@ WEAK_DIFFERENCES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("declared", [[], ["*"]])
 @pytest.mark.parametrize(("run", "name"), WEAK_DIFFERENCES.values(), ids=WEAK_DIFFERENCES)
 def test_a_weak_difference_is_settled_by_its_name_and_not_by_a_star(run, name, declared):

@@ -65,6 +65,7 @@ GAPS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("known", "service", "labels"), GAPS.values(), ids=GAPS)
 def test_crash_falls_into_each_gap_between_lasting_steps(known, service, labels):
     assert places(plan_of(known), f"crash of {service}") == labels

@@ -32,6 +32,7 @@ def verdict(usual, found):
     return app(lambda number: changes(usual(number))).fault(changes(found)).verdict()
 
 
+@pytest.mark.rows(quick=7)
 @pytest.mark.parametrize(("old", "usual", "found"), WRONG.values(), ids=WRONG)
 def test_small_difference_fails(old, usual, found):
     assert verdict(lambda _: (old, usual), (old, usual)) == "pass"
@@ -44,6 +45,7 @@ def test_random_token_must_not_be_empty(old, found):
     assert verdict(lambda number: (old, f"token{number}"), (old, found)) == "lost: t"
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("item", [["paid"], [{"state": "paid"}], "paid ", "paid,"], ids=str)
 def test_what_all_requests_share_may_grow_to_any_length_but_only_by_the_usual_step(item):
     def usual(number):

@@ -123,11 +123,13 @@ def test_dump_includes_overrides(catalogue):
     assert 'heartbeat_interval = "80ms"' in dump(experiment)
 
 
+@pytest.mark.thorough
 @given(seconds=st.just(0.0) | st.floats(1e-9, MAX_DURATION_S))
 def test_duration_round_trips(seconds):
     assert parse_duration(duration_text(seconds)) == seconds
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("seconds", "text"),
     [(0.0, "0s"), (0.05, "50ms"), (0.035, "35ms"), (1.5, "1.5s"), (90.0, "1.5m"), (7200.0, "2h"), (1e-9, "1ns")],

@@ -20,6 +20,7 @@ at = "1s"
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "is_applied"),
     [

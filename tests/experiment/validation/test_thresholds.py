@@ -21,6 +21,7 @@ def load_threshold(**keys):
     return load(text, catalogue()).expect.thresholds[0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("metric", "bound", "number"),
     [
@@ -91,6 +92,7 @@ def load_text(threshold):
     return load(RAFT, catalogue(), overrides=overrides).expect.thresholds[0].model_dump(exclude_defaults=True)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("phase", ["before", "faults", "after"])
 @pytest.mark.parametrize("metric", ["availability", "convergence-time", "latency-p99", "throughput", "lost-writes"])
 def test_bound_and_phase_can_be_written_as_reports_print_them(metric, phase):

@@ -33,6 +33,7 @@ def test_mean_matches_the_formula(latency: Latency, expected_ns: float) -> None:
     assert typical_s(latency) * NS_PER_S == pytest.approx(expected_ns, rel=1e-3)
 
 
+@pytest.mark.thorough
 @every_latency
 def test_samples_match_the_mean_and_are_not_negative(latency: Latency) -> None:
     draw = sampler(latency)

@@ -48,6 +48,7 @@ def test_link_that_loses_everything_delivers_nothing(now: int, duplicate: float,
     assert Link(LATENCY, loss=1.0, duplicate=duplicate).arrival_times(now, Random(seed)) == []
 
 
+@pytest.mark.thorough
 @given(times_ns, seeds)
 def test_link_that_doubles_everything_delivers_twice(now: int, seed: int) -> None:
     assert len(Link(LATENCY, duplicate=1.0).arrival_times(now, Random(seed))) == 2
@@ -60,6 +61,7 @@ def test_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicate: f
     assert link.arrival_times(now, Random(seed)) == link.arrival_times(now, Random(seed))
 
 
+@pytest.mark.thorough
 @given(probabilities, probabilities, probabilities, seeds)
 def test_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, reorder: float, seed: int) -> None:
     effect = Effect(match_all, loss=loss, duplicate=duplicate, reorder=reorder, delay=EXTRA_DELAY, bandwidth=1e6)
@@ -97,6 +99,7 @@ def test_reordered_message_is_overtaken_by_the_next() -> None:
     assert 15 < overtaken < 50, "half of the 100 messages are delayed, and the next overtakes most of those"
 
 
+@pytest.mark.thorough
 @given(st.integers(0, 5), st.integers(1, 5))
 def test_skip_and_limit_select_a_range_of_messages(skip: int, limit: int) -> None:
     effect = Effect(match_all, skip=skip, limit=limit)

@@ -200,6 +200,7 @@ def test_one_decision_with_separate_roles_takes_the_papers_messages(simulate):
     assert run.outcomes("learn") == ["ok", "ok"]
 
 
+@pytest.mark.thorough
 def test_chosen_value_survives_a_crash_of_all_nodes(simulate):
     run = simulate("paxos/all-crash", seed=4)
     assert run.verdict == "pass"

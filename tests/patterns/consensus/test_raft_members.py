@@ -37,6 +37,7 @@ def last_members(run):
     return run.events("members_committed")[-1]["members"]
 
 
+@pytest.mark.thorough
 def test_a_cluster_that_has_grown_to_five_survives_two_crashes(operate):
     run = operate(change("add", "n4", "300ms"), change("add", "n5", "300ms"), crash(["n1", "n3"], "1s"))
     assert run.verdict == "pass"
@@ -66,18 +67,21 @@ def test_a_handover_under_load_needs_no_timeout(operate):
     assert run.metric("downtime") < 0.1
 
 
+@pytest.mark.thorough
 def test_without_a_leader_a_node_stands_at_once(operate):
     overrides = ["system.options.election_timeout_min=5s", "system.options.check_quorum=false"]
     run = operate(crash("n1", "1s"), campaign("n3", "1200ms"), overrides=overrides)
     assert [event["node"] for event in run.events("became_leader")] == ["n1", "n3"]
 
 
+@pytest.mark.thorough
 def test_an_emptied_follower_is_refilled(operate):
     run = operate(crash("n3", "500ms", duration="100ms", disk="wipe"), crash("n2", "1200ms"))
     assert run.verdict == "pass"
     assert run.metric("downtime") < 0.5
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("load", ["rate = 60", 'rate = 60, arrivals = "poisson"', "clients = 5"])
 def test_a_node_has_clients_only_while_it_is_a_member(simulate, load):
     text = CLUSTER.replace("workload.rate = 30", f'workload = {{ {load} }}\nnetwork.latency = "10ms"')

@@ -221,6 +221,7 @@ async def test_coordinator_without_a_majority_refuses_waiting_clients():
     assert not role.is_serving
 
 
+@pytest.mark.thorough
 @pytest.mark.trio
 @pytest.mark.parametrize(
     ("members", "tie_breaker", "is_enough"),
@@ -248,6 +249,7 @@ async def test_without_the_rule_a_coordinator_serves_alone():
 # Whole runs.
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("nodes", [3, 5, 8])
 def test_worst_case_message_count_matches_the_paper(nodes, simulate):
     run = simulate(one_election(nodes), seed=1)
@@ -257,6 +259,7 @@ def test_worst_case_message_count_matches_the_paper(nodes, simulate):
     assert election_message_counts(run, elected_ns) == MessageCounts(elections, answers, announcements=nodes - 2)
 
 
+@pytest.mark.thorough
 def test_simultaneous_elections_end_with_the_first_announcement(simulate):
     # All questions arrive before n5's announcement. A later one would start a new election.
     slow_links_from_n5 = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'

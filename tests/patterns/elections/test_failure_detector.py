@@ -99,6 +99,7 @@ def test_nfd_s_metrics_match_the_closed_form():
     assert share_wrong == pytest.approx(formula.duration_s / formula.recurrence_s, abs=0.01)
 
 
+@pytest.mark.thorough
 def test_closed_form_matches_a_hand_calculation():
     formula = closed_form(0.15)  # A mistake begins where two of two heartbeats are missing.
     interval_s = 0.1

@@ -156,6 +156,7 @@ def test_candidates_are_ordered_by_their_numbers():
 # Whole runs.
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("nodes", "tokens"),
     [

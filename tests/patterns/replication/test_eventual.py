@@ -58,6 +58,7 @@ def test_merge_is_commutative_associative_and_idempotent(kind, data):
     assert merge_states(merge_states(a, b), b) == merge_states(a, b)
 
 
+@pytest.mark.thorough
 @every_kind
 @settings(max_examples=40)
 @given(data=st.data())
@@ -67,6 +68,7 @@ def test_update_survives_a_merge_with_its_base(kind, data):
     assert merge_states(base, updated) == merge_states(updated, base) == updated
 
 
+@pytest.mark.thorough
 @every_kind
 @settings(max_examples=20)
 @given(data=st.data())

@@ -65,12 +65,14 @@ def test_every_row_has_a_case_or_a_reason():
         assert row.cases or row.coverage.startswith("none: "), row.id
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("row_id", "pattern", "case"), cases_of_all_rows(schedules=False))
 def test_listed_experiment_uses_its_pattern(row_id, pattern, case):
     text = text_of(case)
     assert f'pattern = "{pattern}"' in text, row_id
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("row_id", "pattern", "case"), cases_of_all_rows(schedules=True))
 def test_schedule_of_the_matrix_happens_and_passes(row_id, pattern, case):
     experiment = "explore-refused" if case.startswith("refused ") else "explore"

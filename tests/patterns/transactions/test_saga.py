@@ -57,6 +57,7 @@ def test_transfer_is_undone_and_fails_if_its_last_step_is_refused(simulate):
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("point", ["begin:post", "rpc.execute:post", "end:pre", "end:post"])
 def test_orchestrator_resumes_its_steps_after_a_crash(point, simulate):
     run = simulate(SAGA, overrides=[ACCEPTED_TRANSFER, with_faults(crash_at(f"n1/orchestrator.{point}"))])
@@ -74,6 +75,7 @@ def test_restarted_orchestrator_retries_a_step_that_times_out(simulate):
     assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("point", ["decision:pre", "decision:post", "rpc.compensate:post"])
 def test_orchestrator_resumes_compensation_after_a_crash(point, simulate):
     run = simulate(SAGA, overrides=[REFUSED_TRANSFER, with_faults(crash_at(f"n1/orchestrator.{point}"))])
@@ -81,6 +83,7 @@ def test_orchestrator_resumes_compensation_after_a_crash(point, simulate):
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("step", ["step:pre", "step:post", "refuse:post", "compensate:pre", "compensate:post"])
 @pytest.mark.parametrize("node", ["n2", "n3"])
 def test_participant_crash_repeats_no_effect(node, step, simulate):

@@ -59,6 +59,7 @@ def test_dead_letter_takes_effect_only_if_an_operator_redelivers_it(simulate):
     assert (without_operator.verdict, without_operator.metric("dead-letters")) == ("fail", 1)
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("pattern", ["transactional-message", "outbox"])
 @pytest.mark.parametrize(("limit", "outcome"), [(149, "fail"), (150, "ok")])
 def test_limit_holds_for_a_transfer_within_one_node(simulate, pattern, limit, outcome):
@@ -70,6 +71,7 @@ def test_limit_holds_for_a_transfer_within_one_node(simulate, pattern, limit, ou
     assert run.outcomes("transfer") == [outcome]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("tries", [1, 4])
 def test_dead_letter_was_delivered_as_often_as_tries_says(simulate, tries):
     step = {"at": "100ms", "node": "n2", "f": "transfer", "value": {"from": "a0", "to": "a1", "amount": 50}}
@@ -80,6 +82,7 @@ def test_dead_letter_was_delivered_as_often_as_tries_says(simulate, tries):
     assert (run.metric("dead-letters"), run.metric("redeliveries")) == (1, tries - 1)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "fault",
     [
@@ -161,6 +164,7 @@ def test_the_broker_delivers_at_once_when_it_hears_from_a_consumer_that_was_away
     assert len(run.events("message_done")) == 2
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("max_checks", [1, 2, 15])
 def test_a_broker_that_gives_up_loses_a_committed_message_after_its_last_check_back(simulate, max_checks):
     run = simulate("transactional-message/broker-gives-up", overrides=[f"system.options.max_checks={max_checks}"])
@@ -170,6 +174,7 @@ def test_a_broker_that_gives_up_loses_a_committed_message_after_its_last_check_b
     assert final_balances(run) == {"a0": 90, "a1": 100}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("max_checks", "outage"), [(0, "15s"), (15, "5s"), (1, "30ms")])
 def test_no_message_is_lost_if_the_producer_is_back_for_the_last_check_back(simulate, max_checks, outage):
     crash = with_faults(crash_at("n2/participant.local-commit:post", restart_after=outage))

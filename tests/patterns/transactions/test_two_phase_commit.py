@@ -111,6 +111,7 @@ def test_read_only_participant_is_never_in_doubt(simulate_transfer):
     assert not run.violated, run.why
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("guarantor", ["a0", "a99"], ids=["the source", "unknown"])
 def test_guarantor_is_a_third_account_that_exists(guarantor, simulate_transfer):
     run = simulate_transfer(overrides=[FOUR_NODES, with_script(transfer(10, guarantor=guarantor))])
@@ -129,6 +130,7 @@ def test_transfer_without_funds_changes_nothing(simulate_transfer):
 # Crashes, stalls and faults of messages.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("point", "decision"),
     [
@@ -157,6 +159,7 @@ def test_inquiry_waits_while_the_decision_syncs(simulate_transfer):
     assert outcomes_by_node(run) == {"n2": {"committed"}, "n3": {"committed"}}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
 def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, simulate_transfer):
     run = simulate_transfer(crash_at("n2/resource-manager.prepare:post", restart_after))
@@ -164,6 +167,7 @@ def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, 
     assert outcomes_by_node(run)["n2"] == {"aborted"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "message", ["transfer", "update", "update_ok", "prepare", "vote", "commit", "committed", "transfer_ok"]
 )
@@ -181,6 +185,7 @@ def test_duplicate_commit_message_commits_once(simulate_transfer):
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("message", ["update", "prepare"])
 def test_message_that_comes_after_the_abort_prepares_nothing(message, simulate_transfer):
     run = simulate_transfer(MESSAGE_FAULTS["late"] | {"match": {"message": message, "to": "n3", "nth": 1}})
@@ -207,6 +212,7 @@ def test_participants_that_have_not_voted_give_up_while_the_manager_is_down(simu
 # Heuristic decisions and deadlocks.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("command", "mixed"), [("abort", ["n2"]), ("commit", [])])
 def test_wrong_heuristic_decision_is_reported(command, mixed, simulate_transfer):
     run = simulate_transfer(crash_at(AFTER_DECISION, restart_after="400ms"), heuristic_decision(command, at="400ms"))
@@ -214,6 +220,7 @@ def test_wrong_heuristic_decision_is_reported(command, mixed, simulate_transfer)
     assert ("atomic-commit" in run.violated) == bool(mixed)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("command", "mixed"), [("commit", ["n2"]), ("abort", [])])
 @pytest.mark.parametrize("crashes", [False, True], ids=["n2 keeps running", "n2 crashes"])
 def test_wrong_heuristic_decision_is_reported_under_presumed_abort(command, mixed, crashes, simulate_transfer):
@@ -235,6 +242,7 @@ def test_heuristic_decision_survives_a_crash(simulate_transfer):
     assert [event["node"] for event in run.events("heuristic_mixed")] == ["n2"]
 
 
+@pytest.mark.thorough
 def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(simulate_transfer):
     run = simulate_transfer(
         crash_at(AFTER_DECISION, restart_after="400ms"),
@@ -245,6 +253,7 @@ def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(sim
     assert not run.violated, run.why
 
 
+@pytest.mark.thorough
 def test_opposite_transfers_do_not_deadlock(simulate_transfer):
     opposite_transfers = with_script(transfer(10), transfer(10, source="a1", dest="a0"))
     delay = {"kind": "delay", "amount": "10ms", "at": "100ms", "duration": "500ms"}
@@ -261,6 +270,7 @@ def test_opposite_transfers_do_not_deadlock(simulate_transfer):
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("experiment", "edit"),
     [
@@ -284,6 +294,7 @@ def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
         assert "heuristics-reported" in simulate_and_name_failures()
 
 
+@pytest.mark.thorough
 def test_transfer_succeeds_after_a_lock_timeout(simulate):
     run = simulate("two-phase-commit/lock-wait")
     assert run.verdict == "pass", run.why

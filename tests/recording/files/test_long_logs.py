@@ -46,6 +46,7 @@ def test_gzip_reads_a_log_that_was_never_closed(recorder, tmp_path, count):
     assert len(subprocess.check_output(["gzip", "-dc", tmp_path / MESSAGES_FILE]).splitlines()) == count
 
 
+@pytest.mark.thorough
 def test_a_log_cut_inside_a_write_is_torn_and_keeps_earlier_rows(recorder, tmp_path):
     path = tmp_path / MESSAGES_FILE
     flush_message(recorder, 1)
@@ -64,6 +65,7 @@ def test_a_decompression_bomb_is_rejected(tmp_path):
         read_message_ids(tmp_path)
 
 
+@pytest.mark.thorough
 def test_a_repetitive_message_is_not_taken_for_a_bomb(recorder, tmp_path):
     flush_message(recorder, 1, " " * BOMB_BYTES)
     assert read_message_ids(tmp_path) == [1]

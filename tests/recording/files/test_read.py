@@ -111,6 +111,7 @@ def test_an_interrupted_run_is_marked(tmp_path):
     assert recording.notes
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("file", ["history.jsonl", "events.jsonl.gz", "faults.jsonl", "messages.jsonl.gz"])
 @pytest.mark.parametrize(
     "line",
@@ -157,6 +158,7 @@ def test_a_newer_format_is_rejected(tmp_path):
     assert "newer" in read_error(write_run(tmp_path, format=99)).what
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("file", ["verdict.json", "metrics.json"])
 @pytest.mark.parametrize("content", ["[1]", '{"x": 1}', "{", '{"verdict": {}}'])
 def test_malformed_verdict_or_metrics_are_bad_input(run, file, content):
@@ -194,6 +196,7 @@ def test_the_default_is_the_newest_run(tmp_path):
     assert find_runs([], tmp_path) == find_runs(["latest"], tmp_path) == [newest]
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("name", ["x", "x/latest", "{results}/x", "{results}/x/latest", "{run}"])
 def test_a_run_is_found_by_experiment_folder_or_path(tmp_path, name):
     write_run(tmp_path, started="2026-07-01T11:00:00Z")

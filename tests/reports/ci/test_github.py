@@ -49,6 +49,7 @@ def test_annotations_point_at_unmet_lines(store):
     assert "94 %25, threshold: at least 95 %25" in annotations[0]
 
 
+@pytest.mark.thorough
 def test_expected_verdict_has_no_annotations(store):
     builder, verdict = failed_run()
     run = store(builder, verdict | {"as_expected": True, "exit_code": 0})

@@ -22,6 +22,7 @@ def results_by_case(run):
     return {case.get("name"): [part.tag for part in case] for case in render_and_parse(run).iter("testcase")}
 
 
+@pytest.mark.thorough
 def test_one_case_per_check_and_threshold(store):
     results = results_by_case(store(*failed_run()))
     assert results == {
@@ -34,6 +35,7 @@ def test_one_case_per_check_and_threshold(store):
     }
 
 
+@pytest.mark.thorough
 def test_totals_match_the_cases(store):
     suites = render_and_parse(store(*failed_run()))
     for element in (suites, suites.find("testsuite")):
@@ -41,12 +43,14 @@ def test_totals_match_the_cases(store):
         assert counts == {"tests": "6", "failures": "3", "errors": "0", "skipped": "2"}
 
 
+@pytest.mark.thorough
 def test_node_output_is_valid_xml(store):
     failure = next(render_and_parse(store(*failed_run())).iterfind(".//testcase[@name='election-safety']/failure"))
     assert "<script>" in failure.text
     assert "\\x1b[2J" in failure.text
 
 
+@pytest.mark.thorough
 def test_expected_failure_passes(store):
     builder, verdict = failed_run()
     run = store(builder, verdict | {"expected": "fail", "as_expected": True, "exit_code": 0})
@@ -65,6 +69,7 @@ def test_unknown_verdict_is_an_error(store, verdict):
     assert results_by_case(store(RunBuilder(), verdict))["verdict"] == ["error"]
 
 
+@pytest.mark.thorough
 def test_xml_is_saved_in_the_named_file(store, capsys):
     run = store(*failed_run())
     report([str(run.folder)], junit=run.folder / "junit.xml")

@@ -42,6 +42,7 @@ def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, s
         assert next(iter(failed_checks(run))) not in shipped.verdict.violated
 
 
+@pytest.mark.thorough
 def test_only_the_needed_fault_is_followed_by_so(proven):
     summary = summary_of(proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent"))))
     assert summary.sentence == 'n2 crashed before sending "delivered", so 1 transfer was applied twice.'
@@ -54,6 +55,7 @@ def test_a_failure_that_needs_no_fault_says_so(proven):
     assert not summary.shrink_command
 
 
+@pytest.mark.thorough
 def test_each_of_several_needed_faults_is_a_cause(proven):
     """Nothing that n1 sends to n3 matters to the bug, but the messages in the other direction do."""
     blame = blame_of(proven("paxos/accept-any"))
@@ -67,12 +69,14 @@ def test_faults_of_which_either_is_enough_are_followed_by_then(proven):
     assert " so " not in summary_of(run).sentence
 
 
+@pytest.mark.thorough
 def test_a_fault_does_not_become_the_cause_because_the_needed_one_follows_it(proven):
     [crash] = faults_of("outbox/not-idempotent")
     run = proven("outbox/not-idempotent", with_faults(HARMLESS, crash | {"after": "harmless"}))
     assert names(blame_of(run).causes) == ["crash"]
 
 
+@pytest.mark.thorough
 def test_a_fault_after_the_damage_is_not_named(simulated):
     late = '\n[[faults]]\nkind = "pause"\ntarget = "n3"\nat = "900ms"\nduration = "2ms"\n'
     run = simulated(text_of("outbox/not-idempotent") + late)
@@ -98,6 +102,7 @@ faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "200ms", durati
 """
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("limit", "words"), [("15ms", ", so latency-p50 "), ("0.1ms", ", and the run also fails without any fault.")]
 )
@@ -106,6 +111,7 @@ def test_a_missed_threshold_is_compared_in_the_same_interval_without_the_fault(p
     assert words in summary_of(run).sentence
 
 
+@pytest.mark.thorough
 def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
     CliRunner().invoke(app, ["run", "--simulate", "-q", "outbox/not-idempotent"])
     folder = (tmp_path / "results/outbox-not-idempotent/latest").resolve()
@@ -116,6 +122,7 @@ def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
         read_run(folder)
 
 
+@pytest.mark.thorough
 def test_ctrl_c_during_a_control_run_keeps_the_failure_without_a_cause(monkeypatch):
     monkeypatch.setattr("chaosctl.runner.causes.simulate_once", Mock(side_effect=KeyboardInterrupt))
     result = CliRunner().invoke(app, ["run", "--simulate", "outbox/not-idempotent"])

@@ -26,6 +26,7 @@ def printed(render, run, **options):
     return output.getvalue()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "noise",
     [
@@ -56,6 +57,7 @@ def test_a_rare_line_outranks_retries_and_lines_from_before_the_faults(store):
     assert "4 of 11 unusual lines" in quotes.heading()
 
 
+@pytest.mark.thorough
 def test_a_burst_of_lines_does_not_take_all_quotes(store):
     burst = [(3900, "n1", f"{word} {word}") for word in ("alpha", "beta", "gamma", "delta", "epsilon")]
     assert CAUSE[2] in quoted(logged(store, [CAUSE, *burst]))
@@ -111,6 +113,7 @@ def test_routine_lines_give_way_where_room_is_short(store):
     assert left_out == len(ACCESS_LOG) - 1
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("times", [None, b"\xff x\n-1 -1\n", b"0 5\n", b"9" * 5000 + b" 1\n"])
 def test_a_log_without_readable_times_is_left_out(store, times):
     run = logged(store, [CAUSE])
@@ -121,6 +124,7 @@ def test_a_log_without_readable_times_is_left_out(store, times):
     assert CAUSE[2] not in page.render(run)
 
 
+@pytest.mark.thorough
 def test_a_link_in_place_of_a_log_is_not_followed(store):
     run = logged(store, [CAUSE])
     log = run.folder / "nodes" / "n2" / "stderr.log"

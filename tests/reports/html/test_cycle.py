@@ -41,6 +41,7 @@ def test_draws_boxes_and_labelled_edges():
     assert back_edge == 'and back: rw: T2 read key "x" as [], without the 1 that T1 appended'
 
 
+@pytest.mark.rows(quick=7)
 @pytest.mark.parametrize(("anomaly", "level", "history"), CYCLES)
 def test_every_anomaly_is_described_and_drawn(anomaly, level, history):
     recording = parse_history(history)

@@ -59,6 +59,7 @@ def test_with_few_requests_the_diagram_takes_the_place_of_the_plot(open_page, si
     assert browser.find_element(By.CLASS_NAME, "sequence").rect["y"] < 768 / 2
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("seed", range(5))
 def test_availability_drops_exactly_while_requests_fail(seed):
     start_ms, end_ms = sorted(Random(seed).sample(range(500, END_MS - 500, 50), 2))
@@ -106,6 +107,7 @@ def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
     assert [(cell.text, cell.spread, cell.tone) for cell in overdraft.cells] == [("0", "0 to 5", "red")] * 2
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [*range(0, 1500, 50), 4000, 4500], range(0, 2500, 50)])
 def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     builder = RunBuilder().fault(1000, 3000)
@@ -117,6 +119,7 @@ def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     assert next(facts_about_clients(run.recording)).text.endswith("of " + length.replace(">=", "at least"))
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("verdict", "as_expected"), [("fail", True), ("fail", False), ("unknown", False)])
 def test_only_an_unmet_expectation_stands_out(store, verdict, as_expected):
     html = page.render(store(RunBuilder().call(0, 5), {"verdict": verdict, "as_expected": as_expected}))

@@ -111,6 +111,7 @@ def test_unsent_operations_are_shown(store):
     assert table.rows[0][2].startswith("was not sent")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
 def test_availability_mentions_startup(store, failed_until_ms):
     builder = add_workload(RunBuilder(), outage_ms=range(failed_until_ms))
@@ -167,6 +168,7 @@ def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons in verdict.json.")])
 def test_unknown_reasons_are_truncated(store, count, last):
     verdict = UNKNOWN | {"reasons": list("abcde"[:count])}
@@ -177,6 +179,7 @@ def test_unknown_reasons_are_truncated(store, count, last):
     assert reasons[-1].startswith(last)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("at_ms", "fault"), [(1050, "n1 at 1.000 s"), (2500, "n2 at 2.000 s"), (500, "none active")])
 def test_evidence_names_the_latest_fault(store, at_ms, fault):
     builder = RunBuilder().call(at_ms, took_ms=0)
@@ -231,6 +234,7 @@ def test_broadcast_shows_stable_latency(store):
     ]
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("results", "answer", "mark"),
     [

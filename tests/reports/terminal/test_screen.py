@@ -42,6 +42,7 @@ def problems_by_suite(file):
     return {suite.get("name"): (int(suite.get("failures")), int(suite.get("errors"))) for suite in suites}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("word", ["pass", "fail", "unknown"])
 def test_no_amount_of_text_displaces_the_answers_or_the_next_command(store, word):
     builder, verdict = failed_run()

@@ -31,6 +31,7 @@ def span_of(signs, sign):
     return signs.index(sign), signs.rindex(sign)
 
 
+@pytest.mark.thorough
 def test_fault_bar_lines_up_with_the_outage(store):
     builder = RunBuilder()
     for at_ms in range(0, 10_000, 20):
@@ -40,6 +41,7 @@ def test_fault_bar_lines_up_with_the_outage(store):
     assert len(signs["availability"]) == len(signs["stop (pause)"])
 
 
+@pytest.mark.thorough
 def test_rows_fill_the_width(store):
     run = store(steady_run().fault(100, 200, "partition", name="a-very-long-name-of-a-fault-indeed" * 3))
     for width in (20, 60, 80, 200):
@@ -67,10 +69,12 @@ def test_idle_window_has_its_own_symbol(store):
     assert set(signs[2:]) == {UNICODE.idle}
 
 
+@pytest.mark.thorough
 def test_instant_fault_is_visible(store):
     assert UNICODE.fault in signs_by_label(store(steady_run().fault(9999.9, 9999.9, "crash")))["crash"]
 
 
+@pytest.mark.thorough
 def test_faults_of_one_kind_share_a_row(store):
     builder = steady_run().fault(8000, 9000, "crash", name="last")
     for number in range(40):
@@ -79,6 +83,7 @@ def test_faults_of_one_kind_share_a_row(store):
     assert labels == ["last (crash)", "pause"]
 
 
+@pytest.mark.thorough
 def test_refusals_count_as_in_availability(store):
     builder = RunBuilder(pattern="")
     for at_ms in range(0, 10_000, 20):
@@ -89,6 +94,7 @@ def test_refusals_count_as_in_availability(store):
     assert set(signs_by_label(run)["availability"]) <= {UNICODE.levels[-1], UNICODE.idle}
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("end_ms", [5, 300, 10_000, 3_600_000])
 def test_ticks_line_up_without_overlap(store, end_ms):
     builder = with_early_operations(RunBuilder(end_ms=end_ms))

@@ -124,6 +124,7 @@ def lines_of(run):
     return [f"{time_ns // MS} {text}" for time_ns, text, *_ in facts_of(run)]
 
 
+@pytest.mark.thorough
 def test_leader_crash_lists_successor_and_outage(store):
     builder = add_workload(RunBuilder(), outage_ms=range(1000, 1150)).event(1, "n2", "became_leader", term=1)
     builder.fault(1000, 2000, "crash", targets=["n2"]).event(1000, "n2", "killed", role="runner", incarnation=0)
@@ -138,6 +139,7 @@ def test_leader_crash_lists_successor_and_outage(store):
     ]
 
 
+@pytest.mark.thorough
 def test_outage_of_one_operation_on_one_side_names_both(store):
     builder = add_workload(RunBuilder()).fault(1000, 2000, "partition", groups=[["n1", "n2"], ["n3"]])
     for at_ms in range(0, 3000, 100):
@@ -170,6 +172,7 @@ def degraded(fails):
     return builder
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(10))
 def test_chance_streaks_are_told_as_one_degraded_period(store, seed):
     failing = set(random.Random(seed).sample(range(1000, 2500, 20), 45))  # Of 75.
@@ -197,6 +200,7 @@ def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
     ]
 
 
+@pytest.mark.thorough
 def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
     builder = degraded(lambda at_ms: 2480 <= at_ms < 2900 or (1000 <= at_ms < 2480 and at_ms % 100 == 20))
     assert "2480 clients see an outage of 0.42 s" in lines_of(store(builder, PASS))
@@ -226,6 +230,7 @@ def test_link_fault_is_described_by_its_settings(store, kind, keys, expected):
     assert expected in lines_of(store(builder, PASS))[0]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("kind", "text"), [("crash", "restarts n1"), ("pause", "resumes n1"), ("partition", "heals the partition")]
 )

@@ -75,6 +75,7 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     assert "<script>|" not in page.render(run)
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("options", [(), ("--markdown",), ("--html",)])
 def test_shares_of_served_operations_are_left_to_the_long_report(store, options):
     folder = store(plan(), blaming_the_restart()).folder
@@ -92,6 +93,7 @@ def test_the_plot_names_each_step_and_marks_only_the_blamed_one(store):
     assert [label for label in labels if "★" in label] == ["restart ★"]
 
 
+@pytest.mark.thorough
 def test_diagram_of_a_long_plan_has_both_faults_of_the_blamed_step_and_no_other(store):
     texts = drawn(store(plan(), blaming_the_restart()))
     assert {"A partition isolates n1", "crash"} <= set(texts)
@@ -131,6 +133,7 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     ]
 
 
+@pytest.mark.thorough
 def test_blamed_fault_is_kept_among_too_many(store):
     builder = RunBuilder(**SERVICE)
     for number in range(150):

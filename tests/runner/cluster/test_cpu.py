@@ -77,6 +77,7 @@ def test_a_partition_spares_the_messages_that_have_reached_the_queue(simulate):
 # The verdict.
 
 
+@pytest.mark.thorough
 def test_a_node_that_is_always_busy_and_answers_in_time_is_not_overloaded(simulate):
     run = simulate(SINGLE + "workload = { clients = 60 }")
 
@@ -85,6 +86,7 @@ def test_a_node_that_is_always_busy_and_answers_in_time_is_not_overloaded(simula
     assert (run.verdict, run.metric("overload-time")) == ("pass", 0)
 
 
+@pytest.mark.thorough
 def test_failures_that_a_fault_explains_do_not_make_a_busy_node_overloaded(simulate):
     fault = 'faults = [{ kind = "pause", target = "n1", at = "500ms", duration = "1.5s" }]'
     run = simulate(f"{SINGLE}workload = {{ clients = 10 }}\n{fault}")
@@ -164,6 +166,7 @@ def test_processes_refuse_the_table(tmp_path):
         run_on_processes(plan_of(SINGLE), tmp_path)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("system", "problem"),
     [

@@ -37,6 +37,7 @@ def _install_pattern(install):
     install("asks-service", "tests.runner.cluster.asks_service:ASKS_SERVICE")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("runtime", "system"),
     [
@@ -69,6 +70,7 @@ SEPARATING_FAULTS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", SEPARATING_FAULTS.values(), ids=SEPARATING_FAULTS)
 def test_a_fault_can_separate_one_node_from_a_service(simulate, fault):
     run = simulate(make_experiment(fault), overrides=["workload.sticky=true"])
@@ -86,6 +88,7 @@ def test_a_service_can_be_in_a_partition_group(simulate):
     assert run.metric("availability", phase="faults", node="n3") < 0.3
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("fault", "message"),
     [

@@ -40,6 +40,7 @@ def test_a_proxy_for_lin_kv_is_linearizable(on_processes):
     assert run.verdict == "pass", run.why
 
 
+@pytest.mark.thorough
 def test_a_proxy_for_seq_kv_has_stale_reads(on_processes):
     run = on_processes(make_experiment("seq-kv"))
     assert (run.verdict, run.violated) == ("fail", {"linearizable"})

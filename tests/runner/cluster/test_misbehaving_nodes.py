@@ -261,6 +261,7 @@ def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypat
 # Other trouble.
 
 
+@pytest.mark.thorough
 def test_a_forwarded_message_is_reported_but_passes(run_nodes):
     run = run_nodes("forward", "n2")
     assert (run.verdict, set(run.outcomes("echo"))) == ("pass", {"ok"})

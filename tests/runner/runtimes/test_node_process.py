@@ -137,6 +137,7 @@ def test_synced_state_survives_a_kill(start_node, tmp_path):
     assert restarted.wait_for("refused")["promised"] == [7, "n9"]
 
 
+@pytest.mark.thorough
 def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
     node = start_node(
         directory=str(tmp_path), armed=[{"name": "acceptor.reply.promise:pre", "nth": 1, "action": "crash"}]

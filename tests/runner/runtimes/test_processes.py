@@ -185,6 +185,7 @@ def test_kill_loses_no_output(run, tmp_path):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_kill_ends_the_process_group(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "sleep 1000 & echo $!; wait")
@@ -196,6 +197,7 @@ def test_kill_ends_the_process_group(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_children_are_killed_when_their_node_exits(run):
     async def scenario(cluster):
         cluster.start("n1", "sh", "-c", "sleep 1000 & echo $!; exit 0")
@@ -271,6 +273,7 @@ def test_a_pause_stops_the_parent_of_a_server_unless_it_is_our_adapter(run, paus
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_the_inbox_is_limited_to_64_mib(run):
     async def scenario(cluster):
         cluster.start("n1", "cat")
@@ -404,6 +407,7 @@ def test_wipe_deletes_the_data_of_one_node_only(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_a_missing_program_is_a_run_error(run):
     async def scenario(cluster):
         with pytest.raises(RunError, match="no such program: no-such-program"):
@@ -443,6 +447,7 @@ def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monk
     assert wait_for_leftovers(mark) == []
 
 
+@pytest.mark.thorough
 def test_timers_fire_in_order_and_never_early(run):
     async def scenario(cluster):
         runtime = cluster.runtime
@@ -482,6 +487,7 @@ def test_after_a_stall_a_timer_still_fires_before_a_later_sleep_ends(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_exceptions_propagate_unwrapped(run):
     async def scenario(cluster):
         cluster.start("n1", "cat")

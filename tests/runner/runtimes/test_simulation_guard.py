@@ -46,6 +46,7 @@ async def start_one_node(simulation: Simulation) -> None:
     await simulation.sleep_until(10 * MS)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", FORBIDDEN_CALLS)
 def test_a_forbidden_call_names_its_location_and_a_replacement(name: str) -> None:
     refusals: list[str] = []
@@ -101,6 +102,7 @@ def test_patches_are_removed_after_the_run() -> None:
             assert getattr(owner, name) is not patch, name
 
 
+@pytest.mark.thorough
 def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
 
@@ -127,6 +129,7 @@ def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyP
     assert simulate(start_one_node, program_of(work)).lines == ["done"]
 
 
+@pytest.mark.thorough
 def test_the_watchdog_ignores_the_runner(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.02)
 

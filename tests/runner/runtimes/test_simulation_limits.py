@@ -168,12 +168,14 @@ class BusyLoop(Role):
             pass
 
 
+@pytest.mark.thorough
 def test_the_watchdog_stops_a_busy_handler(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)
     with pytest.raises(SimulationLimitError, match=r"n1 computed for 0\.05 s of CPU time without yielding"):
         run_role(BusyLoop, until_ms=2)
 
 
+@pytest.mark.thorough
 def test_no_search_tolerates_a_run_that_the_simulation_had_to_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     """A livelock after one fault in a hundred must not count as one of the few unknown runs that a search forgives."""
     monkeypatch.setattr(watchdog, "MAX_BUSY_S", 0.05)

@@ -21,6 +21,7 @@ SLOW_TASKS = "system.options.task_time=10ms"
 THRESHOLD = 'expect.thresholds=[{ metric = "latency-p99", max = "30ms" }]'
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "overrides", "rate"),
     [

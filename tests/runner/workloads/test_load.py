@@ -37,6 +37,7 @@ def due_times_ns(run):
     return [call.due_ns for call in workload_calls(run.finished.recording)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("burst", [1, 2])
 def test_stages_change_the_rate_linearly_and_the_last_rate_stays(simulate, burst):
     stages = '{ duration = "2s", rate = 200 }, { duration = "0s", rate = 0 }, { duration = "1s", rate = 0 }'
@@ -57,6 +58,7 @@ def test_a_load_that_falls_to_zero_ends(simulate):
     assert run.verdict == "pass"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("arrivals", "dispersion"), [("even", 0), ("poisson", 1)])
 def test_only_poisson_arrivals_have_a_variance_equal_to_their_mean(arrivals, dispersion):
     times_ns = islice(arrival_times(WorkloadTable(arrivals=arrivals), 200, Random(1)), 21_000)
@@ -77,6 +79,7 @@ def test_only_poisson_users_choose_their_nodes_independently(simulate, arrivals,
     assert [nodes.count(node) / len(nodes) for node in ("n1", "n2", "n3")] == pytest.approx([1 / 3] * 3, abs=0.06)
 
 
+@pytest.mark.thorough
 def test_burst_of_poisson_users_still_goes_to_different_nodes(simulate):
     run = simulate(SINGLE + 'workload = { rate = 30, arrivals = "poisson", burst = 3 }', overrides=["system.nodes=3"])
 

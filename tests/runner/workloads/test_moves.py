@@ -20,6 +20,7 @@ workload = {{ rate = 60, timeout = "400ms" }}
 SHORT_PAUSE = 'faults=[{ kind = "pause", target = "n2", at = "1s", duration = "50ms" }]'
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("overrides", "expected"), [([], 1), (["workload.sticky=true"], 1 / 3)])
 def test_only_sticky_clients_miss_the_one_node_that_serves(simulate, overrides, expected):
     run = simulate(KEEPER, overrides=overrides)
@@ -27,6 +28,7 @@ def test_only_sticky_clients_miss_the_one_node_that_serves(simulate, overrides, 
     assert run.metric("availability") == pytest.approx(expected, abs=0.01)
 
 
+@pytest.mark.thorough
 def test_each_operation_starts_at_home_and_asks_no_node_twice(simulate):
     recording = simulate(KEEPER, overrides=["system.options.writes_until=1"]).finished.recording
     writes_sent = Counter(
@@ -39,6 +41,7 @@ def test_each_operation_starts_at_home_and_asks_no_node_twice(simulate):
     assert set(writes_sent.values()) == {1}
 
 
+@pytest.mark.thorough
 def test_a_correct_no_does_not_move(simulate):
     recording = simulate(KEEPER, overrides=["workload.options.cas=0.5", "workload.burst=6"]).finished.recording
     refused = [call for call in calls_of(recording, "cas") if call.error == "precondition-failed"]
@@ -46,6 +49,7 @@ def test_a_correct_no_does_not_move(simulate):
     assert all(call.has_result for call in workload_calls(recording))
 
 
+@pytest.mark.thorough
 def test_followers_are_still_tested(simulate):
     run = simulate(KEEPER, overrides=["system.options.followers_read_until=2"])
     assert run.finished.verdict.checks["linearizable"].result == "fail"
@@ -56,6 +60,7 @@ def test_a_moved_write_obliges_no_later_read_at_home(simulate):
     assert simulate(KEEPER, overrides=overrides).finished.verdict.checks["read-your-writes"].result == "pass"
 
 
+@pytest.mark.thorough
 def test_an_operation_does_not_cross_a_partition(simulate):
     partition = 'faults=[{ kind = "partition", groups = [["n1", "n2"], ["n3"]], at = "500ms", duration = "1s" }]'
     run = simulate(KEEPER, overrides=[partition])
@@ -88,12 +93,14 @@ def test_the_report_counts_refusals_by_node(program, tmp_path):
         assert note in " ".join(program.run(*command).stdout.split())
 
 
+@pytest.mark.thorough
 def test_final_reads_find_a_leader_that_has_moved_since_the_last_request(simulate):
     run = simulate(KEEPER, overrides=["system.options.hand_over_at=2.5"])
     assert run.verdict == "pass", run.why
     assert {call.node for call in calls_of(run.finished.recording) if call.invoked.final and call.has_result} == {"n3"}
 
 
+@pytest.mark.thorough
 def test_a_probe_writes_even_if_the_load_has_stopped_drawing_writes(simulate):
     only_reads_and_cas = "workload.options={ keys = 1, reads = 0.5, cas = 0.5 }"
     run = simulate(KEEPER, overrides=[only_reads_and_cas, SHORT_PAUSE, "system.options.writes_until=1"])

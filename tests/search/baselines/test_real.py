@@ -78,6 +78,7 @@ def verdicts(before, now, jobs=JOBS):
     return Counter(job(before.runs(random), now.runs(random)).verdict for _ in range(jobs))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "service", [Service(), Service(jitter_s=0.2), Service(jitter_s=0.2, fault_count=20), Service(error_rate=0.01)]
 )
@@ -85,6 +86,7 @@ def test_unchanged_code_passes_19_of_20_jobs(service):
     assert verdicts(service, service)["pass"] >= 0.95 * JOBS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("before", "change"),
     [
@@ -102,6 +104,7 @@ def test_a_regression_fails_19_of_20_jobs(before, change):
     assert verdicts(before, replace(before, **change))["fail"] >= 0.95 * JOBS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("before", "change"),
     [
@@ -140,10 +143,12 @@ def test_latency_regresses_if_it_has_doubled_and_grown_by_20_ms(before_s, now_s,
         assert (change.now, change.unit) == (pytest.approx(1000 * now_s), "ms")
 
 
+@pytest.mark.thorough
 def test_a_slow_machine_does_not_keep_good_numbers_from_passing():
     assert verdicts(Service(), Service(slowness=3, cpu_share=0.3)) == {"pass": JOBS}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("service", [Service(), Service(jitter_s=0.2, error_rate=0.01)])
 def test_regressions_of_the_promised_size_are_detected(service):
     random = Random(1)

@@ -53,6 +53,7 @@ def test_named_metrics_come_first_whatever_they_show():
     assert {"leader-changes", "availability", "throughput"} <= set(rows)
 
 
+@pytest.mark.thorough
 def test_too_few_seeds_are_named_with_a_number_that_suffices():
     (sentence,) = sentences(contention(seeds=3))
     assert sentence.startswith("3 seeds are too few")
@@ -137,6 +138,7 @@ def test_the_downtime_comes_before_its_failover_and_a_latency_that_is_only_a_tim
     assert sentences(document)[0].startswith("column-1 was down for 1.78 s, and column-0 for only 0.31 s")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("seeds", [4, 20])
 @pytest.mark.parametrize("is_worse_first", [False, True])
 def test_page_and_terminal_call_only_a_difference_beyond_the_tolerance_worse(seeds, is_worse_first):

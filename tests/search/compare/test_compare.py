@@ -109,6 +109,7 @@ def test_interrupt_keeps_results():
     assert as_document(comparison)["columns"][0]["verdicts"] == {"pass": 1}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("first", "other", "expected"),
     [
@@ -132,6 +133,7 @@ def test_rating_follows_the_metrics_direction():
     assert rate([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("new_s", "is_worse"), [([0.75] * 6, True), ([0.28] * 6, False), ([0.1, 0.75] * 3, False)])
 def test_a_longer_downtime_is_worse_unless_chance_or_the_bounds_explain_it(new_s, is_worse):
     old = [make_result(seed, downtime__all=0.25) for seed in range(6)]
@@ -152,6 +154,7 @@ def test_lower_bound_is_marked():
     assert ">=: a lower bound" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("unended_s", "ratings"), [(0.5, ["", ""]), (2.0, ["worse", "better"])])
 def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
     ended = [make_result(seed, failover_time__all=1.0) for seed in range(8)]
@@ -167,6 +170,7 @@ def test_partial_sample_shows_its_size():
     assert "0.1 s [1]" in text
 
 
+@pytest.mark.thorough
 def test_wide_table_is_split():
     columns = [[make_result(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
     document = as_document(comparison_of(*columns))
@@ -203,6 +207,7 @@ def test_unexpected_column_is_explained():
     assert "column-1: fail, seed 0: said fail" in text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("verdicts", "code"),
     [
@@ -236,6 +241,7 @@ def test_markdown_is_one_escaped_table():
     assert "| whole run, availability, timeout 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
 
 
+@pytest.mark.thorough
 def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
     command = run_compare(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--json")
     document = json.loads(command.stdout)
@@ -254,6 +260,7 @@ def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
     assert run_compare("split-brain/no-quorum", *vary).exit_code == code
 
 
+@pytest.mark.thorough
 def test_the_same_comparison_gives_the_same_table(arguments):
     tables = {
         run_compare(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--markdown").stdout for _ in range(2)
@@ -261,6 +268,7 @@ def test_the_same_comparison_gives_the_same_table(arguments):
     assert len(tables) == 1
 
 
+@pytest.mark.thorough
 def test_broken_variant_is_expected_to_fail(tmp_path):
     options = ["--seeds", 1, "--results", tmp_path, "--set", "system.nodes=4", "--set", "duration=1500ms"]
     command = run_compare("raft-election/leader-in-minority", "--broken", "half-quorum,votes-again", *options, "--json")
@@ -271,6 +279,7 @@ def test_broken_variant_is_expected_to_fail(tmp_path):
     assert command.exit_code != ExitCode.PASSED
 
 
+@pytest.mark.thorough
 def test_unchecked_property_is_not_shown_as_passed(tmp_path):
     command = run_compare(
         "eventual/partition",
@@ -287,6 +296,7 @@ def test_unchecked_property_is_not_shown_as_passed(tmp_path):
     assert row == ["linearizable", "-", "1"]
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -319,6 +329,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     ]
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("verdicts", "slowdowns"),
     [(["pass", "pass"], [4, 4]), (["pass", "busy", "pass", "busy"], [4, 4, 8, 8]), (["fail", "busy"], [4, 4])],
@@ -373,6 +384,7 @@ def test_availability_curve_shows_a_rare_outage():
     assert document["columns"][0]["over_time"][0]["values"] == [1.0, 0.75]
 
 
+@pytest.mark.thorough
 def test_a_varied_option_is_explained():
     options = ["--set", "workload.clients=1", "--vary", "workload.options.hotspot=1", "--seeds", 1]
     assert "hotspot: Fraction of transfers that contend" in run_compare("transfers/contention", *options).stdout
@@ -407,6 +419,7 @@ def test_runs_on_processes_are_kept_below_the_comparison(arguments):
     assert "2-nodes-2" in second["runs"][0]
 
 
+@pytest.mark.thorough
 def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
     command = [
         "compare",

@@ -39,6 +39,7 @@ def test_one_millisecond_more_saves_no_messages_and_run_can_repeat_that(monkeypa
     assert read_run(Path("results/raft/latest")).metrics.find("messages-per-operation").value == fast
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("other", "shared", "deadlines"),
     [

@@ -47,6 +47,7 @@ def test_exception_is_reported_with_its_line():
     assert re.search(r"ValueError: no 1 \(\S*tests/search/pool/jobs\.py, line \d+\)", failure.reason)
 
 
+@pytest.mark.thorough
 def test_external_kill_blames_no_job():
     job_count = 200
     kill_after = (20, 60)  # Results.
@@ -64,6 +65,7 @@ def test_external_kill_blames_no_job():
     assert not any(isinstance(result, JobFailure) for _job, result in pid_by_job)
 
 
+@pytest.mark.thorough
 def test_jobs_are_taken_lazily_and_close_ends_workers():
     numbers = count()
     finished_jobs = Pool(jobs.worker_pid, workers=2).run(numbers)
@@ -73,6 +75,7 @@ def test_jobs_are_taken_lazily_and_close_ends_workers():
     assert not [worker for worker in workers if is_alive(worker)]
 
 
+@pytest.mark.thorough
 @pytest.mark.timeout(HANG_TIMEOUT_S)
 def test_close_does_not_wait_for_running_jobs():
     finished_jobs = Pool(jobs.square_or_hang, workers=2).run([0, jobs.HANGING_JOB, jobs.HANGING_JOB])

@@ -160,6 +160,7 @@ def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     assert pasted["finished"] == result["finished"][-1:]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("tolerated", "keys"), [("duplicate", 'lost = ["ping"]'), ("duplicate-request", "reductions = false")]
 )
@@ -175,6 +176,7 @@ def test_the_printed_table_allows_no_message_that_the_search_has_left_out(tolera
     assert result_of(search_of(system + "verify.duplicates = 1"))["verdict"] == "fail"
 
 
+@pytest.mark.thorough
 def test_bounds_within_which_nothing_was_compared_are_not_offered():
     write_toy("async def start(self): pass")
     search = search_of('system = { pattern = "toy.py", nodes = 2 }\nverify.operations = 0')
@@ -193,6 +195,7 @@ def writes_and_a_read(second_key):
     return "".join(f'[[workload.script]]\nat = "0s"\nnode = "n1"\n{step}\n' for step in steps)
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("bounds", "script", "left_out"),
     [
@@ -209,6 +212,7 @@ def test_a_pass_begins_with_what_its_bounds_leave_out(bounds, script, left_out):
     assert (result["verdict"], result["why"].partition("But they allow ")[2]) == ("pass", left_out)
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(("start", "verdict"), [([], "pass"), ([99], "fail")], ids=["correct", "invents"])
 @pytest.mark.parametrize(
     ("workload", "check", "value"),
@@ -223,6 +227,7 @@ def test_checks_with_final_reads_decide_on_the_other_reads_and_say_so(workload, 
     assert ("final reads" in result["undecided"].get(check, "")) == (verdict == "pass")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("seed_verdict", "is_suspected", "is_clean"),
     [("pass", False, True), ("unknown", False, True), ("unknown", True, False), (RUN_ERROR_VERDICT, False, False)],

@@ -81,6 +81,7 @@ THREE_TIMERS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("place", THREE_TIMERS)
 def test_violation_after_three_timers_is_found_with_exactly_that_bound(place):
     write_toy(work(f"{THREE_TIMERS[place]}\nself.violate()"), DEFINITIONS)
@@ -91,6 +92,7 @@ def test_violation_after_three_timers_is_found_with_exactly_that_bound(place):
     assert len(enough["counterexample"]["steps"]) == 3
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("definitions", "ticks", "place"),
     [
@@ -112,6 +114,7 @@ def test_shared_variable_is_named_and_not_blamed(definitions, ticks, place):
     assert re.search(place, result["why"])
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(("variable", "place"), [("self.log", "Toy.log holds"), ("log", "Toy.work (line ")])
 @pytest.mark.parametrize(("value", "kind"), [("io.StringIO()", "StringIO"), ("functools.cache(lambda: [])", "cache")])
 def test_unreadable_object_is_named(variable, place, value, kind):
@@ -148,6 +151,7 @@ def test_audit_notices_state_in_a_library(monkeypatch):
     assert "n2 reacted to the timer in Toy.work in two ways" in result["why"]
 
 
+@pytest.mark.thorough
 def test_cache_of_a_pure_function_is_no_state():
     definitions = "@functools.cache\ndef double(number):\n    return 2 * number"
     write_toy(work("self.double = double\nfor number in range(3): await self.sleep(self.double(number))"), definitions)
@@ -173,6 +177,7 @@ async def on_ping(self, ping: Ping):
 REMOVES_THE_ZERO = "self.items.add(ping.number); self.last_id += 1; self.items -= {0} if self.last_id else set()"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("order", ["[0, 8]", "[8, 0]"])
 @pytest.mark.parametrize(
     ("take", "listed"),
@@ -190,6 +195,7 @@ def test_each_order_of_a_set_is_a_state(take, listed, order):
     assert verify("timers = 0")["verdict"] == "fail"
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "take",
     [
@@ -207,6 +213,7 @@ def test_use_of_a_msg_id_is_named_with_its_line(take):
     assert re.match(r"Toy.on_ping \(line \d+\) uses the msg_id", result["why"])
 
 
+@pytest.mark.thorough
 def test_a_role_may_store_and_answer_a_message_without_using_its_id():
     take = "self.store.put('last', ping); ping.in_reply_to is None and await self.reply(ping, Ping(number=1))"
     write_toy(IN_EITHER_ORDER.format(take=take, look="False"))
@@ -214,6 +221,7 @@ def test_a_role_may_store_and_answer_a_message_without_using_its_id():
     assert verify("timers = 0")["verdict"] == "pass"
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("seconds", "verdict"), [(1.5, "fail"), (2.5, "pass")])
 def test_the_first_reading_of_a_clock_includes_the_sleeps_before_it(seconds, verdict):
     write_toy(work(f"await self.sleep(1)\nawait self.sleep(1)\nif {seconds} < self.now() < 100: self.violate()"))
@@ -221,6 +229,7 @@ def test_the_first_reading_of_a_clock_includes_the_sleeps_before_it(seconds, ver
     assert verify("timers = 2")["verdict"] == verdict
 
 
+@pytest.mark.thorough
 def test_a_list_in_the_options_is_a_state_of_its_node():
     definitions = "from chaosctl import Options\nclass Own(Options, frozen=True):\n    ticks: list[int] = []"
     body = loop("", "len(self.options.ticks) < 3", "self.options.ticks.append(1)")

@@ -40,11 +40,13 @@ def assert_unknown(result, words):
     assert words in result["why"]
 
 
+@pytest.mark.thorough
 def test_nothing_compared_is_unknown():
     write_toy("async def start(self): pass")
     assert_unknown(verify("timers = 1"), "was exercised")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("limit", "advice"), [({"seconds": 0}, "--time"), ({"max_bytes": 1}, "--memory")])
 def test_search_without_time_or_memory_is_unknown(limit, advice):
     write_toy(work("pass"))
@@ -66,11 +68,13 @@ def test_endless_search_can_be_interrupted_and_claims_only_the_finished_bounds()
     assert result["exit_code"] == ExitCode.INTERRUPTED
 
 
+@pytest.mark.thorough
 def test_interrupt_inside_a_role_is_no_violation():
     write_toy(work("raise KeyboardInterrupt"))
     assert_unknown(verify("timers = 1"), "interrupted")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("body", "words"),
     [
@@ -85,12 +89,14 @@ def test_endless_loop_or_malformed_event_is_unknown(body, words):
     assert_unknown(verify("timers = 1"), words)
 
 
+@pytest.mark.thorough
 def test_busy_loop_is_unknown(monkeypatch):
     monkeypatch.setattr("chaosctl.runner.runtimes.watchdog.MAX_BUSY_S", 0.1)
     write_toy(work("while True: pass"))
     assert_unknown(verify("timers = 1"), "without yielding")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "members",
     [
@@ -110,6 +116,7 @@ def test_exception_is_a_counterexample(members):
     assert (result["verdict"], result["counterexample"]["violates"]) == ("fail", ["no-exceptions"])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("dest", ["None", "'n9'", "5"])
 def test_message_to_nobody_is_unknown(dest):
     write_toy(work(f"await self.send({dest}, Ping())"))
@@ -123,6 +130,7 @@ def test_call_outside_of_the_role_names_the_cure(call, advice):
         verify("timers = 1")
 
 
+@pytest.mark.thorough
 def test_check_may_ask_for_an_event_late():
     write_toy_with_check("return violated('Both.')")
     assert verify("timers = 2")["verdict"] == "fail"
@@ -142,6 +150,7 @@ def test_other_random_draws_are_tried_within_named_bounds(timers, verdict):
     assert verify(f"timers = {timers}")["verdict"] == verdict
 
 
+@pytest.mark.thorough
 def test_exception_of_a_check_reaches_its_author():
     write_toy_with_check("raise ZeroDivisionError")
     with pytest.raises(ZeroDivisionError):
@@ -177,6 +186,7 @@ def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
     assert verify("duplicates = 1")["verdict"] == "fail"
 
 
+@pytest.mark.thorough
 def test_a_node_may_rely_on_its_short_timer_ending_before_its_long_one():
     members = """
         async def work(self):
@@ -212,6 +222,7 @@ def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch
     assert_unknown(verify("reductions = true"), "election-safety")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("declared", "is_wrong", "verdict", "words"),
     [

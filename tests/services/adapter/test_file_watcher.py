@@ -46,6 +46,7 @@ def watch(code, *armed):
     return [json.loads(line) for line in result.stdout.splitlines()]
 
 
+@pytest.mark.thorough
 def test_each_change_in_the_data_folder_is_a_step_and_nothing_else_is():
     calls = [
         ("file = open('data/new', O_CREAT | O_RDWR)", "create new"),
@@ -88,6 +89,7 @@ def test_other_threads_overtake_the_call_that_is_held():
     assert (writes.partition(" (")[0], last) == ("write log", "unlink old")
 
 
+@pytest.mark.thorough
 def test_a_sync_can_tear_only_a_buffered_write_across_a_block_boundary():
     """Each file has 8,190 bytes, and is open at the offset 4,094."""
     crossing = [

@@ -147,6 +147,7 @@ def test_a_crash_that_damages_nothing_gives_no_pass(faults, words):
     assert words in text
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("nodes", "faults", "words"),
     [

@@ -51,6 +51,7 @@ def run_lock_holders(tmp_path):
     return lambda *overrides: run_one(plan(*keys, *overrides), tmp_path, simulate=False)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "lost"),
     [
@@ -63,6 +64,7 @@ def test_a_file_that_promises_less_loses_only_those_checks(override, lost):
     assert set(plan().subject.check_names) - set(plan(override).subject.check_names) == lost
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "override",
     ["expect.promise=no-durability", 'system.service.operations={ read = { get = "/" }, add = { post = "/" } }'],
@@ -72,6 +74,7 @@ def test_the_default_plan_fails_the_leader_until_the_failover(override):
     assert kinds == {"partition", "pause", "crash"}
 
 
+@pytest.mark.thorough
 def test_leader_agreement_is_optional_unless_the_file_lists_it():
     assert plan().experiment.generated.optional_checks == ["leader-agreement"]
     assert plan('expect.checks=["leader-agreement"]').experiment.generated.optional_checks == []

@@ -218,6 +218,7 @@ def test_validate_gives_the_duration_of_the_plan_as_a_range(capsys):
     assert "workload for 3.8s to about 31m" in " ".join(capsys.readouterr().out.split())  # Three recoveries.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keys", [STORE, ELECTION, STORE + ELECTION])
 def test_a_saved_plan_loads_as_the_same_experiment(keys):
     experiment = plan(keys, "none").experiment
@@ -244,6 +245,7 @@ def test_each_kind_of_fault_is_tried_or_listed():
     assert not [kind for kind in FAULTS.keys() - tried - only_for_others if kind not in notes_of(finished)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("keys", "override", "present", "absent"),
     [
@@ -276,12 +278,14 @@ def test_the_plan_fits_the_cluster_and_its_promises(keys, override, present, abs
     assert not absent & names
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("wait_for_recovery", "hooks_writes"), [(True, False), (False, True)])
 def test_a_hold_before_a_crash_does_not_slow_every_write(wait_for_recovery, hooks_writes):
     experiment = plan(STORE, "none").experiment.model_copy(update={"wait_for_recovery": wait_for_recovery})
     assert experiment.has_lasting_disk_fault == hooks_writes
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("address", ["{peers:80}", "{self:80}"])
 def test_a_pair_with_a_witness_gets_faults_between_its_replicas_and_a_power_cut(address):
     Path("pair.toml").write_text(f"""[system.services.witness]

@@ -43,6 +43,7 @@ for code in sys.argv[1:]:
 UNAFFECTED = ["write(outside, b'b')", "fsync(outside)", "write(pipe()[1], b'b')", "read(file, 1)"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("mode", "calls"),
     [

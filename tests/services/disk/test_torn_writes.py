@@ -38,6 +38,7 @@ class Log:
         self.path.write_bytes(self.synced)
 
 
+@pytest.mark.rows(quick=7)
 @pytest.mark.parametrize("reserved", [0, 5000, 20_000])
 @pytest.mark.parametrize(
     ("start", "end", "kept"), [(4000, 4200, 4096), (100, 9000, 8192), (100, 4096, 100), (4096, 5000, 4096)]
@@ -50,6 +51,7 @@ def test_a_write_keeps_only_whole_blocks(tmp_path, reserved, start, end, kept):
     assert log.path.read_bytes() == (b"s" * start + b"n" * (kept - start)).ljust(reserved)
 
 
+@pytest.mark.thorough
 def test_each_block_is_wholly_old_or_wholly_new_even_after_a_sync_that_was_not_seen(tmp_path):
     tear_count = 0
     for random in map(Random, range(150)):

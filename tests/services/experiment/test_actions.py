@@ -42,6 +42,7 @@ def action_steps(file):
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("file", "steps"),
     [

@@ -75,6 +75,7 @@ def test_a_correct_service_passes(tmp_path, kind):
     assert ends_as(verdict, "pass"), verdict.why
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("override", "crashed"),
     [("system.nodes=3", [["n1", "n2"]]), ("system.nodes=2", []), ("expect.promise=no-durability", [])],

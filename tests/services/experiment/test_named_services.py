@@ -28,6 +28,7 @@ ROOT = Path(__file__).parents[3]
 SHOP = ROOT / "examples/shop/outbox.toml"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["shop/outbox", "shop/dual-write", "celery/early-ack", "celery/late-ack"])
 def test_examples_round_trip(name):
     experiment = load_file(ROOT / f"examples/{name}.toml", catalogue())
@@ -38,6 +39,7 @@ def test_the_documentation_shows_the_example_as_it_is():
     assert (ROOT / "examples/tickets/tickets.toml").read_text() in (ROOT / "docs/your-application.md").read_text()
 
 
+@pytest.mark.thorough
 def test_default_faults_reach_each_link_and_each_running_service():
     names = {fault.name for fault in load_file(SHOP, catalogue()).faults}
     assert {f"reset-{program}-to-{server}" for program in ("relay", "worker") for server in ("db", "broker")} <= names
@@ -45,6 +47,7 @@ def test_default_faults_reach_each_link_and_each_running_service():
     assert "migrate" not in str(names)
 
 
+@pytest.mark.thorough
 def test_a_stub_gets_faults_only_on_the_calls_to_it():
     stub = 'system.services.bank={ start = ["bank", "{port:80}"], stub = true }'
     faults = load_file(SHOP, catalogue(), [stub, 'system.environment.BANK="{bank:80}"']).faults
@@ -78,6 +81,7 @@ def test_a_service_that_is_left_out_gets_no_fault():
             assert "broker" not in str(fault)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("table", ["system.service", "system.services.api"])
 @pytest.mark.parametrize(
     ("operations", "check"),
@@ -112,6 +116,7 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         load_file(SHOP, catalogue(), ["expect={}", "system.environment={}", f"system.services={{ api = {api} }}"])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "message"),
     [
@@ -155,6 +160,7 @@ def test_a_value_of_the_wrong_type_causes_no_traceback(value):
             load_file(SHOP, catalogue(), [f"{key}={value}"])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", SYSTEMS)
 def test_every_server_can_stand_beside_an_application(kind):
     port = load_system(kind).ports[0]
@@ -163,6 +169,7 @@ def test_every_server_can_stand_beside_an_application(kind):
     assert {"crash-more", "reset-worker-to-more"} <= {fault.name for fault in experiment.faults}
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("override", "message"),
     [
@@ -183,6 +190,7 @@ def test_a_missing_server_names_its_package(monkeypatch):
         load_plan(SHOP, seed=1, overrides=[], simulate=False)
 
 
+@pytest.mark.thorough
 def test_an_application_cannot_be_simulated():
     with pytest.raises(BadInput, match="cannot be simulated"):
         load_plan(SHOP, seed=1, overrides=[], simulate=True)
@@ -249,6 +257,7 @@ def test_variables_work_in_every_text_and_stay_out_of_results_where_they_may_be_
         load_file(tmp_path / "app.toml", catalogue())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("loss", "has_half_open"), [(0, True), (0.01, False)])
 def test_the_default_plan_of_one_named_program_fits_its_transport(loss, has_half_open):
     text = f"""
@@ -263,6 +272,7 @@ def test_the_default_plan_of_one_named_program_fits_its_transport(loss, has_half
     assert ("half-open" in {fault.kind for fault in load(text, catalogue()).faults}) == has_half_open
 
 
+@pytest.mark.thorough
 def test_the_default_plan_says_that_it_does_not_split_a_cluster():
     def left_out(*overrides):
         return list(default_plan(load_file(SHOP, catalogue(), overrides)).left_out)

@@ -61,6 +61,7 @@ def test_an_address_has_a_host_and_a_port():
     assert fill_text("{self:80|host} {self:80|port} {peers:80|host}", values) == "10.0.0.1 81 10.0.0.2,10.0.0.3"
 
 
+@pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.linux
 def test_nodes_that_know_each_other_by_host_get_hosts_of_their_own():

@@ -52,6 +52,7 @@ def test_a_standalone_server_defaults_to_one_node():
     assert load(built_in_file("mariadb"), catalogue()).system.nodes == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("kind", "options", "promised"),
     [
@@ -67,6 +68,7 @@ def test_the_isolation_level_selects_the_check(kind, options, promised):
     assert experiment.expect.checks == [promised]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("operations", "workload", "checks"),
     [
@@ -109,6 +111,7 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
     assert load(text, catalogue()).expect.checks == checks
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("top_level", "kinds"),
     [
@@ -229,6 +232,7 @@ def test_an_error_in_the_short_form_names_the_line_and_key_of_the_file():
     ]
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("keys", "nodes", "has_partitions"),
     [

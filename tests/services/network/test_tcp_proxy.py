@@ -206,6 +206,7 @@ async def test_no_bytes_overtake_those_that_an_ended_fault_has_delayed():
         assert (await receive(server)).data == b"firstsecond"
 
 
+@pytest.mark.thorough
 async def test_held_bytes_arrive_in_order_when_the_hold_ends_and_no_sooner():
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
         await client.send_all(b"a")
@@ -235,6 +236,7 @@ async def test_the_last_answer_arrives_before_the_reset():
         assert (await receive(client)).data == b"too large"
 
 
+@pytest.mark.thorough
 async def test_a_delay_does_not_grow_on_a_busy_connection():
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
         delay = Effect(all_traffic, delay=lambda _: LONG_DELAY_S)
@@ -249,6 +251,7 @@ async def test_a_delay_does_not_grow_on_a_busy_connection():
         assert await receive(server, segments) == Received(b"." * segments, "open")
 
 
+@pytest.mark.thorough
 async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
         started_s = trio.current_time()
@@ -288,6 +291,7 @@ async def assert_silent(stream):
         await stream.receive_some()
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("next_step", ["sends", "keeps-alive"])
 @pytest.mark.linux
 async def test_a_half_open_connection_is_reset_only_for_bytes_or_keep_alive(next_step, monkeypatch):

@@ -65,6 +65,7 @@ def test_the_caller_gets_the_status_and_the_service_gets_nothing(run, fault, cod
     assert fault_clause(hit.fault, all_nodes=(), roles={}).endswith(f"status {code}")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("message", ["order", "answer to POST /pay", "part of answer to GET /events"])
 def test_a_status_needs_a_call_between_services(tmp_path, message):
     file = tmp_path / "status.toml"

@@ -10,6 +10,7 @@ from chaosctl.services.requests.waiting import Unfinished, wait_for_work
 from chaosctl.support.units import NS_PER_S
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("progress_until", "done_at", "stall", "ends_at"),
     [

@@ -51,6 +51,7 @@ def test_a_single_server_leads_even_if_it_reports_a_cluster(stream, monkeypatch)
     assert server.term_led(client) == 1
 
 
+@pytest.mark.thorough
 def test_a_read_fetches_only_what_is_new(stream):
     server, client = stream
     statistics = client.jetstream._nc.stats

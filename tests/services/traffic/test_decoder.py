@@ -212,6 +212,7 @@ def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
     assert marked_labels(frames) == ([label] if label else [])
 
 
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("query", "reads", "writes", "locks"),
     [
@@ -534,6 +535,7 @@ CHUNK_BYTES = 100_000
 HUGE_QUERY_SIZE = 4 + len(b"CALL a('") + HUGE_BYTES + len(b"'\0")
 
 
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("kind", "head", "tail", "label"),
     [

@@ -58,6 +58,7 @@ WEAKER_LEVELS = {
 """For each level, the next weaker ones that it implies."""
 
 
+@pytest.mark.rows(quick=37)
 @pytest.mark.parametrize(("anomaly", "weakest", "text"), PLANTED_ANOMALIES)
 def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: str, text: str) -> None:
     result = check_level(text, weakest)
@@ -151,7 +152,7 @@ def test_a_serial_store_has_no_anomaly(workload: str, seed: int) -> None:
 
 @pytest.mark.parametrize("workload", ["list-append", "rw-register"])
 @pytest.mark.parametrize(("store", "levels"), [(SnapshotStore, SNAPSHOT), (ReadCommittedStore, READ_COMMITTED)])
-@pytest.mark.rows(quick={"seed": [0]})
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(6))
 def test_a_weak_store_passes_its_levels_and_fails_serializable(
     workload: str, store: type[SerialStore], levels: list[str], seed: int

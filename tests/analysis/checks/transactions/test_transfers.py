@@ -22,6 +22,7 @@ REFUND = 'n1 prepared gid=g/back effects={"a0":5}; n1 committed gid=g/back'
 ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
 
 
+@pytest.mark.rows(quick=12)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
@@ -73,6 +74,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     assert run.check("response-matches-acceptance").result == verdict
 
 
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
