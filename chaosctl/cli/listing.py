@@ -126,7 +126,8 @@ def _search(phrase: str, catalogue: dict[str, list["Entry"]]) -> dict[str, list[
             if entry.name in named or (stems and stems <= stems_that_find(entry.name, text)):
                 found.setdefault(kind, []).append(entry)
     if not found:
-        closest = similar_name(phrase, [*kinds, *(topic.term for topic in TOPICS), *PATTERNS, *FAULTS, *CHECKS])
+        terms = [topic.term for topic in TOPICS]
+        closest = similar_name(phrase, [*kinds, *terms, *PATTERNS, *SYSTEMS, *FAULTS, *CHECKS])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
         raise BadInput(f'Nothing mentions "{phrase}". {hint}')
     return found

@@ -152,6 +152,10 @@ def test_misspelt_kind_gets_a_suggestion(word):
     assert 'Did you mean "faults"?' in str(error)
 
 
+def test_short_name_of_a_system_gets_the_whole_one():
+    assert 'Did you mean "postgresql"?' in str(run_list("postgres").exception)
+
+
 def test_misspelt_name_gets_a_suggestion():
     assert "crash" in str(run_list("faults", "crahs").exception)
 
