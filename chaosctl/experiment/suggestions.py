@@ -109,6 +109,7 @@ SYNONYMS = {
     "nodes": "size replicas servers count",
     "verdict": "result outcome",
     "metric": "name",
+    "start": "cmd command",
 }
 """For each of our names, the words that textbooks and other tools use, separated by spaces.
 

@@ -81,14 +81,10 @@ def _duration_advice(value: object) -> str:
     if isinstance(value, time):
         since_midnight = datetime.combine(date.min, value) - datetime.combine(date.min, time.min)
         return f' TOML reads this as a time of day. Write "{duration_text(since_midnight.total_seconds())}".'
-    if isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < MAX_DURATION_S:
-        return f' For seconds, write "{value}s".'
-    if not isinstance(value, str):
+    if not isinstance(value, str):  # A bare number gets no unit from us: 500 may mean seconds or milliseconds.
         return ""
 
     text = value.strip()
-    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", text):
-        return f' For seconds, write "{text}s".'
     if text.startswith("-"):
         return " It cannot be negative."
     return " Write one number and one unit: ns, us, ms, s, m or h." if re.match(r"[0-9]", text) else ""

@@ -162,3 +162,34 @@ def test_limits_in_another_form_get_thresholds_that_are_accepted(name, path, lim
     del table_at(data, path[:-1])[path[-1]]
     table_at(data, ("expect",)).update(tomli.loads(re.search(r"thresholds = \[.*\]", error.what)[0]))
     assert errors_of(data) == []
+
+
+SERVICE = 'system.service = { start = ["./store", "{listen:8080}"], ready = "http://{listen:8080}/", %s }'
+
+
+@pytest.mark.parametrize(
+    ("text", "path", "ending"),
+    [
+        ('system = { patern = "raft", replicas = 3 }', "system.replicas", 'Did you mean "nodes"?'),
+        ('system = { pattern = "2pc", participants = 3 }', "system.participants", "environment."),
+        ('system.kind = "etcd"', "system.kind", "environment."),
+        ('system.pattern = "raft"\nduration = 500', "duration", "not 500."),
+        ('system.pattern = "raft"\nduration = "500"', "duration", "ns, us, ms, s, m or h."),
+        ('system.pattern = "raft"\nexpect.thresholds = "x"', "expect.thresholds", '["downtime < 500ms"], not "x".'),
+        (SERVICE % "replicas = 1", "system.service.operations", 'election, add leader = { get = "/leader" }.'),
+        (SERVICE % "startup_timeout = 9", "system.service.startup_timeout", '"start_timeout"? It needs another value.'),
+        ('system.service.cmd = ["./store"]', "system.service.cmd", 'Did you mean "start"?'),
+    ],
+    ids=range(9),
+)
+def test_a_hint_offers_only_what_is_certain(text, path, ending):
+    (error,) = [error for error in errors_of(tomli.loads(text)) if error.path == path]
+    assert error.what.endswith(ending)
+    assert "[expect.effects]" not in error.what
+
+
+def test_own_operations_get_an_effect_that_is_accepted():
+    data = tomli.loads(SERVICE % 'operations.order.post = "/orders/{id}"')
+    (error,) = errors_of(data)
+    data["expect"] = {"effects": tomli.loads(re.search(r"order = \{.*\}", error.what)[0])}
+    assert errors_of(data) == []

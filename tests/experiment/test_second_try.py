@@ -170,7 +170,7 @@ def test_a_restart_after_a_crash_becomes_its_duration():
     [
         (system('pattern = "kv-store"'), "eventual"),
         (system('pattern = "split-brain"; voting = true'), "quorum (majority | none)"),
-        (fault(f"{GROUPS}; duraton = true"), "Valid: kind, target, groups"),
+        (fault(f"{GROUPS}; dura = true"), "Valid: kind, target, groups"),
         (fault(f'{GROUPS}; duration = "100ms"; until = "1.7s"'), "Remove it"),
         (fault('kind = "crash"; target = "n7"'), "n1, n2, n3"),
         (top('expect.thresholds = ["latency-p90 < 1s"]'), "latency-p95"),

@@ -18,7 +18,7 @@ from pydantic.fields import FieldInfo
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.fault_table import FaultTable
 from chaosctl.experiment.model import GENERATED, Experiment, Latency
-from chaosctl.experiment.suggestions import join_names, synonym_of
+from chaosctl.experiment.suggestions import join_names, nearest_name, synonym_of
 from chaosctl.experiment.table import TableModel, TableWithKinds
 from chaosctl.experiment.toml.diagnostics import Diagnostics
 from chaosctl.experiment.toml.fields import convert_to_field_type, fields_by_key, is_table
@@ -34,6 +34,8 @@ COMMON_KEYS = (
 """The keys that come first when an error lists the valid keys of a table."""
 
 _FAULTS = ("faults",)
+
+_SERVICE = ("system", "service")
 
 
 class UnknownKeys:
@@ -88,6 +90,8 @@ class UnknownKeys:
         owners = [other for other in keys_by_table if key in keys_by_table[other].annotations]
         fitting = [owner for owner in owners if keys_by_table[owner].accepts(key, value)]
         is_synonym = synonym_of(key, keys.annotations) is not None
+        if owners and _SERVICE in _nearest(fitting or owners, path):  # Moving it there would choose the subject.
+            owners = fitting = []
 
         # In [system], `lag` is the option of that name, whatever else the word may mean.
         if not any(_is_inside(owner, path) and owner in self._main_tables for owner in fitting):
@@ -107,7 +111,7 @@ class UnknownKeys:
                 return self._guess_hint(guess, key, value, path, other), [(*other, guess.key)]
         if owners:
             return self._place_hint(key, path, _nearest(owners, path), is_valid=False)
-        return self._valid_keys_hint(keys, path), []
+        return self._name_hint(key, table, path, keys)
 
     def _tables_to_guess_in(self, path: KeyPath) -> list[KeyPath]:
         """Return this table first. Users mix up [system] with its options and roles, so a guess may cross these."""
@@ -136,7 +140,7 @@ class UnknownKeys:
             for path, model in tables.items():
                 models_by_table.setdefault(path, []).append(model)
         if self.root is not Experiment:  # The loader has written out this short form as one of `system.services`.
-            models_by_table.pop(("system", "service"), None)
+            models_by_table.pop(_SERVICE, None)
         return {path: _keys_of(models) for path, models in models_by_table.items()} | dict(self.open_tables)
 
     def _subject_models(self) -> list[type[Experiment]]:
@@ -167,13 +171,15 @@ class UnknownKeys:
             hint += f' Did you mean "{spelling}"?'
         return hint, meant
 
-    def _valid_keys_hint(self, keys: Keys, path: KeyPath) -> str:
+    def _name_hint(self, key: str, table: TomlTable, path: KeyPath, keys: Keys) -> tuple[str, list[KeyPath]]:
+        """Return what `_explain` does if no key accepts the value: the nearest name, or else the valid ones."""
+        name = nearest_name(key, keys.annotations)
+        if name and name not in table and not name.startswith(key):  # The beginning of a name alone is too weak a sign.
+            return f'Did you mean "{name}"? It needs another value.', [(*path, name)]
         options = self.open_tables.get((*path, "options"))
         if options and options.annotations:
-            return f"{keys.listed()} In `options`: {options.listed().removeprefix('Valid: ')}"
-        if self.root is Experiment and "options" in keys.annotations:  # Without a subject, we cannot know them.
-            return f"If it is an option, it belongs to {self._table_name((*path, 'options'))}."
-        return keys.listed()
+            return f"{keys.listed()} In `options`: {options.listed().removeprefix('Valid: ')}", []
+        return keys.listed(), []
 
     def _guess_hint(self, guess: Guess, key: str, value: object, path: KeyPath, owner: KeyPath) -> str:
         if owner == path:

@@ -216,16 +216,21 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
     """Convert the bounds in the raw TOML in place. Report and remove those that do not fit their metric."""
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
+    if thresholds is None or isinstance(thresholds, dict):  # One table gets the same error as in any other list.
+        return
     if not isinstance(thresholds, list):
+        problem = f'must be a list, such as ["downtime < 500ms"], not {short_toml_text(thresholds)}.'
+        diagnostics.reject(("expect", "thresholds"), problem, at_key=False)
         return
 
     for number, threshold in enumerate(thresholds):
-        if isinstance(threshold, str):  # A valid text is a table by now.
+        if not isinstance(threshold, dict):  # A valid text is a table by now.
             problem = (
                 f'must compare a metric with a bound, as "downtime < 500ms" does, not {short_toml_text(threshold)}.'
             )
             diagnostics.reject(("expect", "thresholds", number), f"{problem} {SELECTOR_HINT}", at_key=False)
-        metric = threshold.get("metric") if isinstance(threshold, dict) else None
+            continue
+        metric = threshold.get("metric")
         if isinstance(metric, str) and metric in catalogue.dimensions_by_metric():
             _convert_bounds(threshold, catalogue.metric_unit(metric), ("expect", "thresholds", number), diagnostics)
         elif isinstance(metric, str):

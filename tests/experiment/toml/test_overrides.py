@@ -47,7 +47,7 @@ def test_last_override_wins(catalogue):
     [
         ("workload.clients=many", "workload.clients", 'integer from 1 to 10000, not "many"'),
         ("workload.client=16", "workload.client", 'Did you mean "clients"'),
-        ("faults[0].at=5", "faults[0].at", 'write "5s"'),
+        ("faults[0].at=5", "faults[0].at", "a duration with a unit"),
         ("faults[1].at=5s", "", "[1] does not exist"),  # An override that cannot be applied has no path.
         ("faults.at=5s", "", "faults[0].at"),
         ("system.nodes.count=3", "system.nodes", "must be an integer"),
