@@ -147,11 +147,9 @@ def shell_split(text: str, folder: Path) -> list[str]:
 
 
 def nightly_version(words: list[str]) -> list[str]:
-    """Return a search with fewer seeds or less time. An `explore` that ends by itself stays as it is."""
-    name, *arguments = words
-    if name != "explore":
-        return _shorten_search(words)
-    return [name, "--time", "5s", *_without_option(arguments, "--time")] if "--time" in arguments else words
+    """Return a search with fewer seeds. An `explore` that ends by itself stays as it is."""
+    ends_by_itself = words[0] == "explore" and "--time" not in words
+    return words if ends_by_itself else _shorten_search(words)
 
 
 def fast_version(words: list[str]) -> list[str]:
