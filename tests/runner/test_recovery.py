@@ -74,7 +74,7 @@ def test_every_key_must_work_again(run_with):
 
 @pytest.mark.conformance
 def test_waiting_does_not_overwrite_lost_data(run_with):
-    assert run_with("forgets", nodes=1).violated == {"linearizable"}
+    assert run_with("forgets", nodes=1).violated == {"durability", "linearizable"}
 
 
 SYSTEM_FILE_TEMPLATE = """from chaosctl import System

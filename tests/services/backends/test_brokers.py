@@ -19,7 +19,7 @@ def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processe
     need("redis")
     run = on_processes("outbox/redis-snapshots", overrides=["grace=5s"])  # A busy machine restarts Redis late.
     assert run.as_expected, run.why
-    assert run.violated <= {"no-lost-messages"}
+    assert run.violated <= {"durability", "no-lost-messages"}
     assert fails_given_time("no-lost-messages", run.finished.recording)
     assert 0 < run.metric("lost-writes") <= len(run.events("repaired"))
 
