@@ -18,7 +18,7 @@ from chaosctl.search.swarm import draw_experiment, offers_of
 from chaosctl.search.swarm.given_faults import vary_faults
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
-from tests.conftest import EXPERIMENTS
+from tests.conftest import EXPERIMENTS, first_of_each_pattern
 
 NO_FAULTS = """
 name = "idle"
@@ -80,9 +80,9 @@ def draw_faults(kind):
 
 @pytest.mark.conformance
 def test_drawn_experiment_round_trips():
-    for seed, path in enumerate(EXPERIMENTS.values()):
-        drawn = draw_experiment(load_file(path, catalogue()), seed)
-        assert load(dump(drawn), catalogue()) == drawn, (path, seed)
+    for seed, name in enumerate(first_of_each_pattern(EXPERIMENTS)):
+        drawn = draw_experiment(load_file(EXPERIMENTS[name], catalogue()), seed)
+        assert load(dump(drawn), catalogue()) == drawn, (name, seed)
 
 
 @pytest.mark.thorough
