@@ -85,7 +85,6 @@ def file_with(*trials):
     return "\n".join([f'application = "{SHOP}"', "trials = [", *tables, "]"])
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("kind", TRIALS)
 def test_each_kind_survives_a_regression_test_a_saved_run_and_a_record(kind):
     text = file_with((kind, f'{KEYS[kind]}, name = "a", count = 2'))
@@ -104,7 +103,6 @@ def test_an_editor_accepts_each_kind_and_no_key_of_another():
     assert not validator.is_valid(tomli.loads(file_with(("half-open", KEYS["reset"]))))
 
 
-@pytest.mark.thorough
 def test_the_saved_run_of_a_search_is_a_file_of_trials_although_it_lists_none():
     saved = dump(load(trial_file("a", str(SHOP), [], None), catalogue()))
     assert "trials = []" in saved
@@ -164,7 +162,6 @@ def test_a_key_of_the_load_is_rejected(line):
         load(f"{line}\n{TRIAL}", catalogue())
 
 
-@pytest.mark.thorough
 def test_a_file_with_faults_is_told_to_write_trials():
     with pytest.raises(BadInput, match=r":3:.*Write \[\[trials\]\]") as error:
         load(TRIAL.replace("[[trials]]", "[[faults]]"), catalogue())
@@ -193,7 +190,7 @@ def test_shrinking_leaves_only_the_trial_that_fails():
     assert [trial.kind for trial in reduction.smallest.trials] == ["reset"]
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["shop-" * 40, "a" + "ü" * 99, "a" * 99 + ".b", 'POST /*/{id}: "${X}"\\\x7f\n'])
 def test_a_written_file_can_be_loaded_whatever_its_finding_is_called(name):
     trial = ResetTrial(request="order", when=MessageTrigger(source="api", dest="broker", message="SET {a}:*"))

@@ -513,7 +513,6 @@ def test_equal_times_and_those_of_the_nemesis_contradict_nothing(check):
     assert "contradict" not in result.output
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("option", [["--set", "seed=1"], ["--write"], ["--all"]])
 def test_an_option_for_runs_is_rejected_for_a_history(check, option):
     result = check(CURRENT_READ, *option)

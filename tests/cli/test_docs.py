@@ -88,7 +88,6 @@ def how_to_pages():
     return re.findall(r"\]\(([\w-]+\.md)\)", section)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("page", how_to_pages())
 def test_a_how_to_page_reaches_its_first_verdict_soon_and_ends_soon(page):
     text = (DOCS / page).read_text("utf-8")

@@ -79,7 +79,6 @@ def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, 
         assert (chaosctl.run("shrunk.toml", simulate=True).verdict == "fail") == (code == BUGGY_IDS)
 
 
-@pytest.mark.thorough
 def test_python_examples_pass_with_the_fixed_pattern(repository):
     (repository / "ids.py").write_text(FIXED_IDS)
     examples = runpy.run_path(str(repository / "test_ids.py"))
@@ -149,7 +148,6 @@ def test_check_example_sees_an_edit_of_an_imported_file(repository):
         assert simulate(repository / "ids.toml", ALWAYS_UNSYNCED).checks["ids_grow.py"].result == verdict
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("code", "message"),
     [
@@ -167,7 +165,6 @@ def test_an_invalid_file_is_bad_input(repository, code, message):
         simulate(repository / "ids.toml")
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("needs", ['("ok:generate",)', "(Succeeded,)", 'Succeeded("generate")'])
 def test_needs_of_the_wrong_type_are_bad_input(repository, needs):
     write_with_sibling(repository, FIXED_IDS.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))

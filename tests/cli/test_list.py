@@ -91,7 +91,6 @@ def test_lines_fit_the_terminal():
     assert 60 < max(map(len, lines)) <= TERMINAL_WIDTH
 
 
-@pytest.mark.thorough
 def test_each_folder_has_a_starred_experiment():
     assert "* raft-election/leader-crash " in run_list("experiments").stdout
 

@@ -54,7 +54,6 @@ def test_commands_agree_on_the_name_of_a_pattern():
     assert "paxos-no-fault" not in chaosctl("report", "paxos")
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("command", ["run", "verify", "explore"])
 def test_missing_file_or_own_folder_is_never_taken_for_a_built_in_experiment(command):
     assert "no such file" in str(CliRunner().invoke(app, [command, "raft.toml"]).exception)

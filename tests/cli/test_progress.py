@@ -15,8 +15,6 @@ from chaosctl.cli import progress, running
 from chaosctl.cli.app import app
 from tests.services.deployment.followers import write_followers
 
-pytestmark = pytest.mark.thorough
-
 
 def stderr_of_run(results):
     result = CliRunner().invoke(app, ["run", "paxos/no-fault", "--simulate", "--results", str(results)])
@@ -24,6 +22,7 @@ def stderr_of_run(results):
     return result.stderr
 
 
+@pytest.mark.thorough
 def test_a_long_run_reports_its_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", 0)
     stderr = stderr_of_run(tmp_path)
@@ -31,6 +30,7 @@ def test_a_long_run_reports_its_steps(tmp_path, monkeypatch):
         assert step in stderr
 
 
+@pytest.mark.thorough
 def test_progress_never_exceeds_its_total(monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", 0)
     stderr = CliRunner().invoke(app, ["run", "paxos/no-fault", "--simulate", "--set", "settle=9s"]).stderr
@@ -38,6 +38,7 @@ def test_progress_never_exceeds_its_total(monkeypatch):
     assert all(float(now) <= float(total) for now, total in re.findall(r"(\S+) of (?:at most )?(\S+) s\n", stderr))
 
 
+@pytest.mark.thorough
 def test_a_short_run_reports_no_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(progress, "LOG_INTERVAL_S", math.inf)
     assert stderr_of_run(tmp_path) == ""

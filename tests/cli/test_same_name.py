@@ -11,8 +11,6 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from tests.conftest import SHORT_PAXOS
 
-pytestmark = pytest.mark.thorough
-
 TOO_SLOW = '[[expect.thresholds]]\nmetric = "latency-p99"\nmax = 0.000001\n'
 SET_TOO_SLOW = 'expect.thresholds=[{ metric = "latency-p99", max = 0.000001 }]'
 UNNAMED = re.sub(r"(?m)^name = .*\n", "", SHORT_PAXOS)
@@ -33,6 +31,7 @@ def index_title():
     return re.search(r"<h1>Results: (.*)</h1>", Path("results/index.html").read_text(encoding="utf-8"))[1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("in_one_command", [True, False])
 def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     files = [write("bad/ask.toml", UNNAMED + TOO_SLOW), write("good/ask.toml", UNNAMED)]
@@ -57,6 +56,7 @@ def test_every_report_shows_the_failure_of_the_earlier_file(in_one_command):
     assert index_title() == "2 of 2 as expected"
 
 
+@pytest.mark.thorough
 def test_other_options_do_not_replace_a_failure():
     file = write("ask.toml", SHORT_PAXOS)
     chaosctl("run", "--simulate", file, "--set", SET_TOO_SLOW)
@@ -69,6 +69,7 @@ def test_other_options_do_not_replace_a_failure():
     assert "not as expected" not in chaosctl("report", str(Path("results/ask/latest").resolve())).output
 
 
+@pytest.mark.thorough
 def test_a_sweep_does_not_replace_that_of_another_file():
     files = [write("bad.toml", SHORT_PAXOS + TOO_SLOW), write("good.toml", SHORT_PAXOS)]
     chaosctl("sweep", "--seeds", "1", "--workers", "1", *files)
@@ -79,6 +80,7 @@ def test_a_sweep_does_not_replace_that_of_another_file():
     assert index_title() == "3 of 3 as expected"
 
 
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     "system",
     [

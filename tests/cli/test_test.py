@@ -121,7 +121,6 @@ def test_clients_retry_between_faults(words, timeout):
     assert load_table(*words.split())["workload"]["timeout"] == timeout
 
 
-@pytest.mark.thorough
 def test_default_load_has_conflicting_operations():
     workload = load_table("--node-count", "3")["workload"]
     assert (workload["clients"], workload["rate"], workload["burst"]) == (6, 30.0, 3)
@@ -139,7 +138,6 @@ def test_kill_has_quick_restarts_and_a_long_outage():
     assert downtimes[-1].low > 10 - 7.75, "the outage must last beyond the end of the window"
 
 
-@pytest.mark.rows(quick=8)
 @pytest.mark.parametrize(
     ("words", "message"),
     [

@@ -176,7 +176,7 @@ def test_a_run_that_has_lost_rows_is_shown_but_not_judged(name, chaosctl, tmp_pa
     assert chaosctl("check", run)[0] == ExitCode.BAD_INPUT
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("event", "fields"), [("exited", {"bug": 1}), ("machine_busy", {})])
 def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)

@@ -73,7 +73,6 @@ def test_the_check_of_one_pattern_is_suggested_only_for_it(run_validate, tmp_pat
     assert ('"adoption"' in errors) == is_suggested
 
 
-@pytest.mark.thorough
 def test_all_files_are_checked(run_validate):
     result = run_validate("bad.toml", "good.toml", "absent.toml")
     assert result.exit_code == ExitCode.BAD_INPUT

@@ -107,7 +107,7 @@ def test_a_slower_network_never_turns_a_failure_into_a_pass(pattern, fault, thre
                 chaosctl.run("e.toml", simulate=True)
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.rows(quick=6)
 @pytest.mark.parametrize(
     ("threshold", "rest", "lines"),
     [

@@ -208,7 +208,6 @@ def test_target_may_be_the_leader_a_node_a_role_or_a_choice(pattern, target, cat
     assert load(text, catalogue).faults[0].target == target
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "target"),
     [

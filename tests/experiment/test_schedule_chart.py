@@ -69,7 +69,6 @@ def test_triggered_fault_is_dotted(bars):
     assert bars["armed"] == "." * BAR_WIDTH
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
 def test_no_line_is_wider_than_the_terminal(width, catalogue):
     long_name = "faults[3].name=a-name-that-is-far-too-long-for-any-margin-of-a-terminal"

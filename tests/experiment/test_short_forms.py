@@ -17,7 +17,6 @@ def targets_of(run):
     return [list(row.targets) for row in run.finished.recording.faults if row.phase == "applied"]
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("short", "long"),
     [
@@ -48,7 +47,6 @@ def test_strict_bound_is_missed_by_an_equal_value(simulate):
     assert [each.result for each in run.finished.verdict.thresholds] == ["fail", "pass", "pass", "pass", "fail"]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("pattern", "roles", "sizes", "node_count"),
     [
@@ -73,7 +71,6 @@ def test_each_takes_the_nodes_in_turn_and_then_stops(simulate):
     assert targets_of(simulate(file("quorum-register", faults), seed=1)) == [["n1"], ["n2"], ["n3"]]
 
 
-@pytest.mark.thorough
 def test_backup_is_the_other_copy_before_and_after_a_failover(simulate):
     faults = """faults = [
       { kind = "crash", target = "primary", at = "200ms", duration = "200ms" },

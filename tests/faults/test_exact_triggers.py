@@ -135,7 +135,6 @@ def test_node_continues_while_its_fault_waits_for_a_leader(simulate):
     assert applied.targets == [applied.fired_by], "the candidate went on to win its election"
 
 
-@pytest.mark.thorough
 def test_stall_holds_only_its_task(simulate):
     fault = {"kind": "stall", "when": {"failpoint": "transaction-manager.reply.transfer_ok:pre"}, "duration": "400ms"}
     script = with_script(transfer(1), transfer(2, "a2", "a3", at="300ms"))

@@ -16,7 +16,6 @@ faults = [{{ kind = "crash", target = {target}, at = "500ms", restart_after = "1
 """
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "nodes", "target", "crashed"),
     [

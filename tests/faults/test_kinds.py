@@ -16,7 +16,6 @@ from chaosctl.support.errors import BadInput
 from tests.faults.fake_run import load_table
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("kind", FAULTS)
 def test_every_kind_is_registered_and_documented(kind: str) -> None:
     model = load_fault(kind)

@@ -25,7 +25,6 @@ def which_are_lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
 # Which messages a fault selects.
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("keys", "ends", "is_affected"),
     [

@@ -41,7 +41,6 @@ def test_passes_of_the_named_node_count_from_at(table: dict[str, Any]) -> None:
     assert hits(run) == [["n2"]]
 
 
-@pytest.mark.rows(quick=9)
 @pytest.mark.parametrize("kind", ["crash", "pause"])
 @pytest.mark.parametrize(
     ("target", "expected"),
@@ -80,7 +79,6 @@ def test_role_means_the_receiver_at_the_point_of_a_message_too() -> None:
     assert hits(run) == [["n4"]]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("sender", ["n2", "n3", "n4"])
 @pytest.mark.parametrize("keys", [{"kind": "crash", "target": "follower"}, {"kind": "partition", "shape": "isolate"}])
 def test_node_that_fired_is_hit_rather_than_a_random_one(keys: dict[str, str], sender: str) -> None:
@@ -170,7 +168,6 @@ def test_order_of_a_list_or_of_groups_does_not_matter(entries: list[Any], seed: 
     assert resolved(entries) == resolved(data.draw(st.permutations(entries)))
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(10))
 def test_random_entries_leave_room_for_the_others(seed: int) -> None:
     run = FakeRun({"kind": "crash", "target": ["random", {"random": ["n1", "n2"]}, "leader"]}, nodes=3, seed=seed)

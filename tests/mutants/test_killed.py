@@ -14,12 +14,11 @@ from tests.mutants.hunt import HuntJob, SearchLimit, hunt, planted_bugs
 from tests.mutants.mutant import edited_sources, failure_names, installed, schedule_text
 from tests.mutants.table import CONTROLS, MUTANTS
 
-pytestmark = pytest.mark.thorough
-
 FIRST_BY_PATTERN = {mutant.pattern: mutant for mutant in reversed(MUTANTS)}
 
 
 @pytest.mark.rows(ci={"mutant": FIRST_BY_PATTERN.values()})
+@pytest.mark.thorough
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_mutant_fails_its_check(mutant, simulate):
     with installed(mutant):
@@ -27,11 +26,13 @@ def test_mutant_fails_its_check(mutant, simulate):
     assert mutant.check in failure_names(run.finished.verdict), run.why
 
 
+@pytest.mark.thorough
 def test_every_edit_applies():
     for mutant in (*MUTANTS, *CONTROLS):
         assert edited_sources(mutant)
 
 
+@pytest.mark.thorough
 def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
     (bug,) = (bug for bug in planted_bugs() if str(bug) == "two-phase-commit.non-atomic-audit")
     seed = 6
@@ -58,6 +59,7 @@ def test_control_passes_the_schedules_of_mutants(control, simulate):
         assert failure_names(run.finished.verdict) <= {"progress"}, schedule
 
 
+@pytest.mark.thorough
 def test_mutant_names_are_unique():
     names = [str(mutant) for mutant in (*MUTANTS, *CONTROLS)]
     assert len(set(names)) == len(names)

@@ -22,8 +22,6 @@ from tests.mutants.single_faults import (
 )
 from tests.patterns.transactions.fault_sites import place_of
 
-pytestmark = pytest.mark.thorough
-
 MIN_ROWS = 30
 """With fewer, the tests here would say too little."""
 FIRST_OPERATION_S = 0.01
@@ -63,17 +61,20 @@ ROWS = read_rows()
 EXPLORE_EXPERIMENTS = [name for pattern in TRANSACTION_PATTERNS for name in explore_experiments(pattern)]
 
 
+@pytest.mark.thorough
 def test_every_variant_and_mutant_of_the_transactions_has_a_row():
     assert sorted(row.bug for row in ROWS) == sorted(bugs_by_name())
     assert len(ROWS) >= MIN_ROWS
 
 
+@pytest.mark.rows(quick=10)
 @pytest.mark.parametrize("experiment", EXPLORE_EXPERIMENTS)
 def test_delayed_messages_arrive_before_the_run_ends(experiment):
     loaded = plan_of(SeedJob(text_of(experiment), seed=0)).experiment
     assert FaultDurations.of(loaded).late < loaded.duration - FIRST_OPERATION_S
 
 
+@pytest.mark.thorough
 @pytest.mark.rows(ci=slice(0, None, 3))
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.bug)
 def test_listed_fault_fails_the_listed_checks(row):

@@ -94,7 +94,6 @@ async def test_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
     ]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("point", "syncs", "answers"),
     [

@@ -225,7 +225,6 @@ def test_no_task_goes_on_after_close():
     assert [*log, *tasks.tasks, *tasks.timers] == []
 
 
-@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     "library",
     [

@@ -20,7 +20,6 @@ def messages_of(pattern: str) -> tuple[str, ...]:
     return message_types(tuple(load_pattern(pattern).roles.values()))
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", PATTERNS)
 def test_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -> None:
     handled = {tag_of(kind) for role in load_pattern(name).roles.values() for kind in handler_names(role)}

@@ -23,8 +23,6 @@ from tests.patterns.expectations import (
     TRIP,
 )
 
-pytestmark = pytest.mark.thorough
-
 # The rate is no divisor of any timer, so that operations arrive at all moments between two heartbeats.
 NO_FAULTS = f"""
 name = "no-faults"
@@ -63,6 +61,7 @@ def assert_latencies(run, hand_count: dict[str, set[int]]) -> None:
 
 # The defaults are meant for links of 1 ms. Twice as much is the least that suits these links.
 @pytest.mark.rows(ci=5)
+@pytest.mark.thorough
 @pytest.mark.parametrize("factor", [pytest.param(2, marks=pytest.mark.thorough), 10], ids=["short", "long"])
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate):
@@ -70,6 +69,7 @@ def test_latency_is_the_count_of_round_trips_and_syncs(pattern, factor, simulate
     assert_latencies(run, EXPECTATIONS[pattern].latencies_ms)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "option", "expected"),
     [
@@ -84,6 +84,7 @@ def test_latency_with_other_options(pattern, option, expected, simulate):
     assert_latencies(run, expected)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["raft", "raft-election", "bully", "ring"])
 def test_client_does_not_wait_for_a_periodic_round_that_is_under_way(pattern, simulate):
     always_under_way = f"system.options.heartbeat_interval='{TRIP - 1}ms'"
@@ -92,6 +93,7 @@ def test_client_does_not_wait_for_a_periodic_round_that_is_under_way(pattern, si
     assert_latencies(run, EXPECTATIONS[pattern].latencies_ms)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("factor", [2, 10])
 def test_paxos_tells_the_decision_from_the_answers_after_it(factor, simulate):
     run = simulate(NO_FAULTS, overrides=["system.pattern='paxos'", *timers_times("paxos", factor)])

@@ -215,7 +215,6 @@ def test_pattern_uses_only_the_role_api(path: Path) -> None:
     assert find_violations(path.read_text()) == []
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "source",
     [

@@ -5,8 +5,6 @@ import pytest
 from chaosctl.patterns import PATTERNS
 from tests.patterns.runs import with_faults
 
-pytestmark = pytest.mark.thorough
-
 SLOW_LINKS = """
 duration = "3s"
 grace = "1s"
@@ -17,6 +15,7 @@ faults = [{{ kind = "delay", target = "n1", amount = "700ms", at = "500ms", dura
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["single", "outbox"])
 def test_a_node_waits_for_a_slow_answer_if_its_client_does(simulate, pattern):
     # Each way takes 700 ms, so an answer from n1 takes 1.4 s.
@@ -26,12 +25,14 @@ def test_a_node_waits_for_a_slow_answer_if_its_client_does(simulate, pattern):
     assert impatient.metric("availability") < patient.metric("availability") == 1
 
 
+@pytest.mark.thorough
 def test_every_request_timeout_follows_the_clients(simulate):
     for pattern in PATTERNS:
         run = simulate(f'duration = "10ms"\ngrace = "0s"\nsystem.pattern = "{pattern}"\nworkload.timeout = "3s"')
         assert run.finished.recording.info.options.get("request_timeout", 2.7) == 2.7, pattern
 
 
+@pytest.mark.thorough
 def test_raft_sends_a_waiting_read_to_the_next_leader_but_no_write(simulate):
     """Without resends, that is how etcd behaves."""
     run = simulate("""
@@ -52,6 +53,7 @@ def test_raft_sends_a_waiting_read_to_the_next_leader_but_no_write(simulate):
 
 
 @pytest.mark.rows(ci=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("node", ["n1", "n2"], ids=["coordinator", "participant"])
 @pytest.mark.parametrize("pattern", ["two-phase-commit", "tcc", "saga", "transactional-message", "outbox"])
 def test_a_transaction_pattern_passes_after_ten_times_the_outage_of_the_guide(simulate, pattern, node):
@@ -63,6 +65,7 @@ def test_a_transaction_pattern_passes_after_ten_times_the_outage_of_the_guide(si
     assert not run.events("dead_lettered")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("overrides", [[], ["workload.timeout=200ms"], ["workload.timeout=5s"]])
 def test_the_patience_of_clients_does_not_hide_an_outage(simulate, overrides):
     experiment = """

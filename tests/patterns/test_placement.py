@@ -35,7 +35,6 @@ def test_role_is_placed_with_the_role_it_depends_on():
     assert list(plan.subject.placement["executor"]) == ["n1", "n2", "n3"]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "system",
     [

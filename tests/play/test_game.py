@@ -217,7 +217,6 @@ def test_a_move_is_refused_until_a_client_was_served():
             engine.move(PlayerCommand("crash", ["n1"]))
 
 
-@pytest.mark.thorough
 def test_the_game_of_a_users_pattern_is_saved_beside_it_and_overwrites_nothing():
     shutil.copytree(EXAMPLES / "chain", "chain")
     with simulating("chain/chain.py", "seed=1") as engine:  # A few other seeds hit the bug of this example.
@@ -380,7 +379,6 @@ def test_a_users_pattern_shows_what_is_not_on_disk_and_what_a_crash_leaves():
         assert shown()["in memory"] == [("", "1", False)]
 
 
-@pytest.mark.thorough
 def test_no_run_or_sweep_pays_for_the_data_of_a_game(monkeypatch):
     monkeypatch.setattr("chaosctl.node.node.VariableRecorder", None)
     assert api.run("tcc", simulate=True, overrides={"workload.rate": 5, "expect.thresholds": []}).verdict != "fail"

@@ -197,7 +197,6 @@ def test_an_allowed_loss_excuses_no_other_anomaly_of_its_key(judged, operations)
     assert judged(builder).verdict.violated == ["linearizable"]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("changes", "cause"),
     [
@@ -216,7 +215,6 @@ def test_the_missing_fsync_is_named(judged, changes, cause):
     assert text.count("The power cut") == 1
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("reads", "blame", "advice"),
     [
@@ -288,7 +286,6 @@ def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(j
     assert "8 earlier faults" in page.render(run)
 
 
-@pytest.mark.thorough
 def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
     builder = history(service(), "100 n1 w1; 900 n1 w2; 2000 n1 r1; 2100 n2 r1; end n1 r1; end n2 r1")
     builder.fault(200, 300, "pause", name="earlier", targets=["n2"]).fault(1000, 1200, targets=list(NODES))

@@ -166,7 +166,7 @@ def test_only_checks_that_cite_the_same_incident_share_an_entry(store):
     assert groups == {"first": ["same-transfer", "same-event"], "other-transfer": [], "other-event": []}
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("verdict", "ending"),
     [
@@ -188,7 +188,6 @@ def test_every_kind_of_fault_can_be_told_in_the_past_tense(kind):
     assert "was injected" not in past_fault_clause(row, ["n1", "n2"], {}), "add its verb to PAST_TENSE"
 
 
-@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("crashed", "touched", "opening"),
     [

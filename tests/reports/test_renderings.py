@@ -109,7 +109,7 @@ def test_no_line_breaks_inside_a_word(store, width):
     assert words(width) == words(400)
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "render",
     [
@@ -165,7 +165,6 @@ def test_expected_failure_is_marked(store):
     assert "not as expected" in terminal_report(run).splitlines()[0]
 
 
-@pytest.mark.thorough
 def test_problems_list_idle_faults_and_bad_nodes(store):
     builder, verdict = failed_run()
     builder.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")

@@ -54,7 +54,6 @@ def test_pattern_matches_its_golden_transcript(name, tmp_path):
     assert text == golden.read_text(encoding="utf-8")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", NAMES)
 def test_golden_transcript_is_short(name):
     lines = (GOLDEN / f"{name}.txt").read_text(encoding="utf-8").splitlines()
@@ -134,7 +133,6 @@ def test_invalid_options_are_refused(options, message, store, tmp_path):
     assert message in str(refused.exception)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("option", ["--from", "--to"])
 def test_a_time_without_a_transcript_is_refused(option, store, tmp_path):
     store(RunBuilder())

@@ -117,7 +117,6 @@ def test_lock_timeout_of_a_participant_reaches_the_client_with_its_grown_value(s
     assert costly_default(simulated(CONTENDED)).endswith("hit the default lock_timeout, 150 ms")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("timer", "words"),
     [
@@ -170,7 +169,6 @@ def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
     assert "[2J<script>" not in page.render(run)
 
 
-@pytest.mark.thorough
 def test_a_rare_failure_takes_no_row_of_the_first_screen(store):
     builder = failing(
         RunBuilder(options={"retry_interval": 0.1}, default_times=("retry_interval",)),

@@ -69,7 +69,7 @@ def mask_byte_by_byte(text: str) -> str:
     return b"".join(chunks).decode()
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     "leak",
     [

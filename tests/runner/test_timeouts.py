@@ -97,7 +97,6 @@ def test_heartbeats_stay_shorter_than_a_configured_timeout():
     assert 3 * lengths["heartbeat_interval"] < lengths["failure_timeout"]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("option", ["reconcile_interval", "lock_timeout"])
 def test_grace_ignores_an_effectively_infinite_timeout(option):
     text = on_slow_network("outbox")

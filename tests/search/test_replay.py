@@ -71,7 +71,6 @@ def test_same_code_suggests_nondeterminism(run_folder):
     assert "something is nondeterministic" in replay(run_folder).reasons[0]
 
 
-@pytest.mark.thorough
 def test_a_run_on_processes_is_refused(run_folder):
     change_run_json(run_folder, runtime="processes")
     with pytest.raises(BadInput, match="ran on processes"):

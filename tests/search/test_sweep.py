@@ -286,7 +286,6 @@ def test_a_real_system_runs_every_seed_again_because_its_program_may_have_change
     assert run_sweep(experiment, SweepOptions(count=4), InlinePool(passed), tmp_path).resumed_count == 0
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("failures", "runs", "between"), [(3, 5, (0.147, 0.947)), (5, 5, (0.478, 1)), (1, 100, (0.0003, 0.0545))]
 )

@@ -58,7 +58,6 @@ def chaosctl(command):
     return CliRunner().invoke(app, command)
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("command", "advice"),
     [

@@ -116,7 +116,6 @@ def test_an_old_run_is_held_against_a_new_invariant():
     assert "Without any fault, an invariant was violated" in run_chaosctl(f"check {folder}", exit_code=1)
 
 
-@pytest.mark.thorough
 def test_a_role_without_variables_records_none_and_its_old_runs_prove_no_invariant():
     write_toy("variables = Role.variables", invariants="()")
     folder = run(results="results").folder
@@ -214,7 +213,6 @@ def test_invariants_see_exactly_the_values_that_the_role_had():
     assert check.counts["steps"] > 75
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("growth", ['self.log.append("x" * 1000)', 'self.log[str(len(self.log))] = "x" * 1000'])
 def test_a_growing_value_is_recorded_once_and_only_up_to_the_limit(growth):
     members = f"""
@@ -237,7 +235,7 @@ def test_a_growing_value_is_recorded_once_and_only_up_to_the_limit(growth):
     assert run().verdict == "fail", "a violation before the limit stands"
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("statement", "message"),
     [

@@ -157,7 +157,6 @@ def test_steadiness_ignores_business_refusals():
     assert reasons_for_unknown(run.fault(FAULT_START_MS, FAULT_END_MS).recording()) == []
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("events", "is_steady"),
     [

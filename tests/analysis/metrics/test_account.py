@@ -33,7 +33,6 @@ def test_a_run_without_an_account_has_no_such_metrics():
     assert not {"conflicting-writes", "lost-writes", "overdraft"} & set(run.metrics())
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("f", "outcome", "amount", "overdraft"),
     [

@@ -184,7 +184,6 @@ def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     assert run.metric("availability") == 1
 
 
-@pytest.mark.thorough
 def test_the_gap_between_two_faults_is_no_fault():
     run = call_every_100_ms(RunBuilder().fault(1000, 2000).fault(6000, 7000), fails=lambda ms: ms // 1000 in (1, 6))
     assert [run.value("availability", phase=phase) for phase in ("faults", "after")] == [0, 1]
@@ -268,7 +267,7 @@ def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure
 # Requests that succeed in time, but after their fault.
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("fault", "availability"),
     [

@@ -14,7 +14,6 @@ def partitioned_run():
     return run.call(5000, 10, UNAVAILABLE).call(5000, 10, node="n2").call(9000, 10)
 
 
-@pytest.mark.thorough
 def test_throughput_counts_successes_in_the_phase_in_which_they_complete():
     run = partitioned_run()
     assert claims_by_phase(run, "throughput") == [3 / 8, 1 / 4, 2 / 2, 1 / 4]

@@ -32,7 +32,6 @@ def test_siblings_are_counted_in_one_answer():
     assert Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("reads", "lost"),
     [

@@ -22,7 +22,6 @@ def periods_of(run):
     return [(each.start_ns // MS, each.end_ns // MS, len(each.unserved), each.due_count) for each in periods]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("picture", "periods"),
     [
@@ -42,7 +41,6 @@ def test_a_period_may_reach_either_end_of_the_run():
     assert periods_of(run) == [(0, 700, 3, 7), (9400, 10_000, 3, 6)]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("writes", "f", "due_count"), [(None, "", 6), ("", "read", 6), (HALF, "", 12)])
 def test_a_kind_of_operation_is_named_if_it_alone_fails(writes, f, due_count):
     run = draw(RunBuilder().fault(1000, 1600, "loss"), "." * 10 + HALF)
@@ -51,7 +49,6 @@ def test_a_kind_of_operation_is_named_if_it_alone_fails(writes, f, due_count):
     assert [(period.f, period.due_count) for period in degraded_periods(run.recording)] == [(f, due_count)]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_partition", [False, True])
 def test_a_full_outage_separates_two_periods(is_partition):
     run = RunBuilder(end_ms=14_000)

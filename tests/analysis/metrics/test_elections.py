@@ -53,7 +53,6 @@ def test_messages_per_election_needs_message_types_and_a_winner(types):
 ISOLATE_N1 = {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n1"]]}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("events", "seconds", "leader", "stepped_down"),
     [

@@ -11,7 +11,6 @@ from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.analysis.metrics.values import AtLeast, Between, claim, claim_of
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "is_failover"),
     [
@@ -93,7 +92,7 @@ def reactions(run, name):
     return [(entry["fault"], entry["seconds"]) for entry in measured.extra["each"]]
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("alarms_ms", "expected"),
     [
@@ -151,7 +150,6 @@ def test_only_the_failover_that_the_repair_cut_off_is_listed_as_a_lower_bound():
     assert [entry.get("at_least") for entry in run.metric("failover-time").extra["each"]] == [None, True]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("faults", "cause"),
     [

@@ -19,8 +19,6 @@ from tests.analysis.metrics.truths import (
     measure,
 )
 
-pytestmark = pytest.mark.thorough
-
 # Failovers.
 
 
@@ -94,6 +92,7 @@ def stop_leader(run: RunBuilder, failover: Failover, leader: str, random: Random
         run.fault(second_ms, REPAIR_MS, "pause", targets=[leader], is_cut_short=True)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("name", "field"), [("failover-time", "failover_ms"), ("detection-time", "detect_ms")])
 @given(random=RANDOMS)
 def test_each_failover_is_timed_from_the_fault_that_stopped_the_leader(name, field, random):
@@ -111,6 +110,7 @@ def test_each_failover_is_timed_from_the_fault_that_stopped_the_leader(name, fie
         assert waited_ms == truth_ms or failover.at_ms + waited_ms in (REPAIR_MS, END_MS)
 
 
+@pytest.mark.thorough
 @given(RANDOMS)
 def test_a_polled_failover_is_known_to_within_one_poll(random):
     failovers = draw_failovers(random)
@@ -124,6 +124,7 @@ def test_a_polled_failover_is_known_to_within_one_poll(random):
     assert measured.extra["precision_s"] == poll_ms / 1000
 
 
+@pytest.mark.thorough
 @given(RANDOMS)
 def test_a_crash_is_detected_when_the_last_monitor_suspects_it_for_good(random):
     crash_ms = random.randint(1000, 5000)
@@ -177,6 +178,7 @@ def assert_longest_wait(measured, waits: list[Wait], partition: Partition) -> No
     assert_time(measured, partition.longest_part_ms(phase, seen), is_lower_bound=is_lower_bound)
 
 
+@pytest.mark.thorough
 @given(RANDOMS)
 def test_in_doubt_time_is_the_longest_wait_of_each_phase_and_node(random):
     partition = Partition.draw(random)
@@ -203,6 +205,7 @@ def test_in_doubt_time_is_the_longest_wait_of_each_phase_and_node(random):
     assert metrics.find("in-doubt-time").extra["total"] == pytest.approx(total_ms / 1000)
 
 
+@pytest.mark.thorough
 @given(RANDOMS)
 def test_transfers_orders_and_damaged_data_converge_with_their_last_step(random):
     partition = Partition.draw(random)
@@ -269,6 +272,7 @@ RUN_WITH_ONE_WAIT = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", RUN_WITH_ONE_WAIT)
 @given(random=RANDOMS)
 def test_a_time_is_exact_unless_it_never_ended_or_needed_the_repair(name, random):

@@ -143,7 +143,6 @@ def test_a_backlog_after_a_pause_does_not_pass_for_a_slow_system():
     assert times_ms(record(requests, [Fault(1000, 3000, "pause")])) == (1900, 1900, 2102)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("added", "availability"), [("499ms", 1), ("500ms", 0)])
 def test_a_fault_holds_requests_only_if_it_adds_as_much_latency_as_it_lasts(added, availability):
     requests = [each._replace(took_ms=600) if 1000 <= each.sent_ms < 1500 else each for each in drawn("")]
@@ -169,14 +168,12 @@ def test_a_response_at_the_usual_latency_did_not_wait_for_a_fault(took_ms, avail
     assert Measured("availability", run).find(phase="faults").value == availability
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("start_ms", [0, 500])
 def test_requests_that_wait_long_after_a_fault_do_not_set_the_usual_latency(start_ms):
     run = record(Outage(start_ms, start_ms + 4000, "hold").hit(drawn("")), [Fault(start_ms, start_ms + 50)])
     assert times_ms(run)[:2] == (4000, 4000)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("picture", "verdict"), [("." * 29 + "x", "unknown"), ("xx" + "." * 27 + "x", "pass"), ("xxx", "pass")]
 )
@@ -203,7 +200,6 @@ def test_recovery_of_a_picture(picture, expected_ms):
     assert not Measured("recovery-after-fault", run).find().is_lower_bound
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("picture", "verdict"),
     [("x." * 25, "unknown"), (f"x{'.' * 16}" * 3, "unknown"), (" " * 50, "unknown"), ("." * 47 + "xx ", "pass")],

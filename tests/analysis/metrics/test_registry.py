@@ -6,7 +6,6 @@ from chaosctl.analysis.metrics import METRICS, load
 from tests.analysis.metrics.leaders import Election, with_leaders
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", METRICS)
 def test_every_metric_has_a_description_and_a_unit(name):
     metric = load(name)

@@ -175,7 +175,6 @@ def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
     ) == at_least(0)
 
 
-@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 1, at_least(1)), (1, 2, at_least(0))]
 )

@@ -30,7 +30,6 @@ def advice_for(run):
     return missed.advice if missed else None
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("waits", "has_missed"),
     [
@@ -71,7 +70,6 @@ def test_a_crash_is_aimed_at_the_busiest_participant_that_it_stops(targets, advi
     assert advice_for(with_waits().fault(2000, 3000, targets=targets)) == advice
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("step", "cuts", "advice"),
     [

@@ -15,8 +15,6 @@ from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
 from tests.patterns.runs import transfer, with_faults, with_script
 
-pytestmark = pytest.mark.thorough
-
 MAX_ROUNDS = 2
 """One piece of advice may uncover the next problem."""
 
@@ -139,6 +137,7 @@ def run_after_advice(simulate, experiment, *overrides):
 
 
 @pytest.mark.rows(ci=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", PROVOCATIONS)
 def test_following_advice_gives_a_result(simulate, name):
     run = run_after_advice(simulate, *PROVOCATIONS[name])
@@ -149,6 +148,7 @@ LOST_CONFIRMATION = {"kind": "loss", "at": "601ms", "match": {"message": "delive
 
 
 @pytest.mark.rows(ci=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "obstacle",
     [
@@ -174,11 +174,13 @@ def test_a_fault_after_the_decision_has_an_effect_with_the_advised_start(simulat
     assert verdict("0.601s").verdict == "pass"
 
 
+@pytest.mark.thorough
 def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate):
     run = simulate(STORE, seed=1, overrides=[with_faults(LOSS | {"duration": "1ns"})])
     assert run.finished.verdict.why.endswith("while clients sent 0 operations.")
 
 
+@pytest.mark.thorough
 def test_a_participant_that_waits_for_ever_is_not_offered_more_time(simulate):
     faults = with_faults(CRASH | {"when": {"failpoint": "transaction-manager.decision:pre#9"}, "restart_after": "50ms"})
     checks = simulate(
@@ -193,6 +195,7 @@ def test_a_script_is_never_advised_to_run_longer(simulate):
     assert [check.why for check in run.finished.verdict.checks.values() if "Set duration" in check.why] == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("results", [[], ["--results", "my results"]], ids=["default folder", "other folder"])
 @pytest.mark.parametrize("experiment", ["two-phase-commit/log-after-send", "two-phase-commit/explore"])
 def test_suggested_commands_run(tmp_path, monkeypatch, experiment, results):
@@ -206,6 +209,7 @@ def test_suggested_commands_run(tmp_path, monkeypatch, experiment, results):
     assert len(commands) > 1
 
 
+@pytest.mark.thorough
 def test_a_threshold_that_expects_any_downtime_is_asked_for_a_length(simulate):
     run = simulate(STORE, seed=1, overrides=['expect.thresholds=["downtime > 0"]'])
     assert run.verdict == "unknown"

@@ -107,7 +107,6 @@ def blamed_name(result, run):
     return fault.row.name if fault else None
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("result", "culprit"),
     [

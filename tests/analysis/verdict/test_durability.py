@@ -98,7 +98,6 @@ def test_later_faults_use_up_the_canaries_but_destroy_no_evidence(seed):
     assert "canary keys were used up" in screen(SINGLE, pauses, "options = { canaries = 10 }")
 
 
-@pytest.mark.thorough
 def test_a_script_gets_no_canaries_and_its_own_keys_are_read_back():
     file = Path("script.toml")
     file.write_text(f"""system = {{ {SINGLE} }}
@@ -132,7 +131,6 @@ def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides
 # Only the file can accept a loss.
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("system", "faults"), [(ASYNCHRONOUS, FAILOVER), (EVENTUAL, ISOLATION)])
 def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts_it(system, faults):
     text = screen(system, faults)
@@ -159,7 +157,6 @@ def test_the_screen_says_if_its_threshold_would_leave_another_failure():
     assert warnings == {True, False}
 
 
-@pytest.mark.thorough
 def test_an_erased_disk_is_no_trade_off():
     text = screen(EVENTUAL, '{ kind = "crash", target = "all", at = "1s", duration = "100ms", disk = "wipe" }')
     assert "✗ FAIL" in text

@@ -23,7 +23,6 @@ def explained(verdict, check, gaps, *, remark=None, run=None):
     return explain(verdict, grounds, remark, ExpectTable(), (run or RecordingBuilder()).recording())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("verdict", "check", "gaps", "why", "without_advice"),
     [

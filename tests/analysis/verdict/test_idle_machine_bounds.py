@@ -78,7 +78,7 @@ def test_a_delay_does_not_explain_operations_that_were_already_hanging():
     assert range_of(run, "availability", 16 / 32) == (15 / 32, 19 / 32)
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("change", ["fault", "error"])
 @pytest.mark.parametrize(("at_ms", "hidden_s"), [(750 - NS, 0), (750, 0.25), (1750 - NS, 0.25), (1750, 0)])
 def test_a_delay_within_the_timeouts_hides_something_only_near_a_change(change, at_ms, hidden_s):
@@ -102,7 +102,6 @@ def test_a_delay_can_change_the_whole_rest_of_a_script():
     assert range_of(RecordingBuilder(is_scripted=True), "downtime", 5) == (5, 5)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("delay_ms", "explained_s"), [(1000, 0.09), (2390, 2), (3000, 0.09)])
 def test_a_delay_explains_an_outage_only_while_its_first_request_was_in_flight(delay_ms, explained_s):
     run = RecordingBuilder(machine_busy((delay_ms, 30)))
@@ -111,7 +110,6 @@ def test_a_delay_explains_an_outage_only_while_its_first_request_was_in_flight(d
     assert range_of(run, "downtime", 5)[0] == pytest.approx(5 - explained_s, rel=0.15)
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "extra", "expected"),
     [

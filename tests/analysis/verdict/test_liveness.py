@@ -17,7 +17,6 @@ def decided(run, since=0, **times_ms):
     return decide_overdue(overdue("Late.", waits_for=["n1", "n2"], **times_ns), run.recording())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "times", "more_time_s"),
     [

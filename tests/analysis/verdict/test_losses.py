@@ -38,7 +38,6 @@ def summary(miss):
     return miss.write.invoked.value[1], miss.read.ended_ns // (1000 * MS), names(miss.candidates)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("story", "losses"),
     [
@@ -72,7 +71,6 @@ def test_during_a_partition_only_all_nodes_together_prove_a_loss(story, proof_s)
     assert [summary(loss) for loss in losses_of(run.recording())] == [(7, proof_s, "P")]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("story", "values"),
     [

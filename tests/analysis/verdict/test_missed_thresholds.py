@@ -34,7 +34,7 @@ def judge(run, metric, **keys):
     return result
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("count", "failure", "metric", "bounds", "expected", "value"),
     [
@@ -107,7 +107,6 @@ def test_an_outage_and_a_recovery_name_only_their_own_operations():
     assert [evidence.text for evidence in judge(run, "downtime", max=0.1).evidence[1:]] == [expected]
 
 
-@pytest.mark.thorough
 def test_no_operation_is_blamed_if_the_system_did_better_than_demanded():
     assert judge(run_with(25, TIMEOUT), "availability", max=0.5).evidence == []
 
@@ -176,7 +175,6 @@ def test_nodes_are_named_with_the_state_in_which_all_requests_found_them(routes,
     assert f"clients of {description}" in sentences(run, "availability", min=1)[1]
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("keys", "count"), [({}, 20), ({"fault": "short"}, 10)])
 def test_downtime_cites_the_longest_outage_of_its_selection(keys, count):
     run = RunBuilder().fault(1000, 2000, name="short").fault(4000, 6000, name="long")

@@ -81,7 +81,6 @@ def test_failures_without_a_fault_count_for_a_service_or_the_default_rate(info, 
     assert bool(failed_when_calm(RecordingBuilder(**info).calls(10, outcome))) == counts
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("successes", "failures", "row", "reason"),
     [
@@ -102,7 +101,6 @@ def test_the_quoted_error_is_one_that_a_node_gave():
     assert_says(failed_when_calm(service().calls(9, "fail:not-sent").calls(1, ERROR, from_ms=700)), "n1: crash")
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("at_ms", "is_calm"),
     [(0, True), (999 - NS, True), (999, False), (3000 - NS, False), (3000, True), (4500, False), (6500, False)],
@@ -117,7 +115,6 @@ def test_a_scenario_must_not_fail_before_the_first_fault(fault_ms, reason):
     assert_says(failed_when_calm(service("@500 !runner iteration_failed why=assertion").fault(fault_ms, 900)), reason)
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("sixth", "successes", "is_lossy", "is_backlog"),
     [
@@ -144,7 +141,6 @@ def with_latencies(latencies_ms):
     return run
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("latencies_ms", "reason"),
     [

@@ -20,7 +20,6 @@ def reasons(run, fault_ms=1000):
     return why_not_steady(run.fault(fault_ms, 6000, occurrence=0).fault(7000, 8000).recording())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("begin_ms", "end_ms", "outcome", "reason"),
     [
@@ -51,7 +50,6 @@ def test_a_follower_may_reject_what_its_leader_serves_but_not_time_out(outcome, 
     assert_says(reasons(started().calls(1).calls(1, outcome, **row)), reason)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault_ms", "outcomes", "advice"),
     [

@@ -22,7 +22,7 @@ def between(low, high, **extra):
     return MeasuredValue((low + high) / 2, samples=1, extra={"bounds": [low, high], **extra})
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("is_lower_bound", [False, True])
 @pytest.mark.parametrize(
     ("keys", "allowed"),
@@ -43,7 +43,6 @@ def test_a_result_holds_for_every_value_within_the_bounds(keys, allowed, is_lowe
         assert (result.bounds, result.is_lower_bound) == ([low, high], is_lower_bound)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("value", "unit", "keys", "why"),
     [

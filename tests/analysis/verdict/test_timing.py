@@ -195,7 +195,6 @@ def experiment():
     return plan_of(late_fault_experiment("saga", "crash")).experiment
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("is_suspected", "exit_code"), EXIT_CODES)
 def test_only_a_suspected_seed_makes_a_sweep_unknown(experiment, is_suspected, exit_code):
     sweep = Sweep(experiment, SweepOptions(), with_last_seed_unknown(is_suspected=is_suspected))

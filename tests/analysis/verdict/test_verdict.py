@@ -174,7 +174,6 @@ def test_the_json_verdict_includes_evidence():
     assert {"verdict", "expected", "as_expected", "exit_code", "why", "reasons", "thresholds"} <= document.keys()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", [name for name in checks.CLASSES if name not in checks.DESCRIPTIONS])
 def test_every_check_is_documented_and_unknown_for_an_empty_recording(name):
     assert_documented_and_unknown_without_data(name)
@@ -202,7 +201,6 @@ WHY_BUSY = (
 )
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "check", "violates", "verdict"),
     [
@@ -318,7 +316,6 @@ def test_a_stall_explains_only_the_operations_and_outages_that_it_met(outage_fro
     assert verdict.thresholds[0].result == result
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "expect", "verdict"),
     [

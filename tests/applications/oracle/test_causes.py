@@ -49,7 +49,6 @@ CAUSES = {
 }
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("name", CAUSES)
 def test_suspect_has_a_key_that_accepts_it_and_no_other(name):
     assert str(CAUSES[name].key) == name

@@ -44,7 +44,6 @@ def test_the_first_pages_quote_their_trial_truly():
     assert changes_match_an_ending(analysis).type is TOO_MUCH
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("package", [applications, oracle])
 def test_the_first_pages_name_only_files_that_exist(package):
     files = list(Path(applications.__file__).parent.rglob("*.py"))

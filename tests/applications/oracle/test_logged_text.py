@@ -87,7 +87,6 @@ OUTPUTS = {
 }
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize("assertion", OUTPUTS)
 def test_the_assertion_is_found_far_above_the_statistics_of_a_test_runner(assertion):
     output = "starting\n" * 30 + OUTPUTS[assertion] + "\n# duration_ms 3133" * 30

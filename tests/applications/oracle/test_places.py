@@ -131,7 +131,6 @@ def race_with_reset(frame, service="api", **changes):
     return explore(replace(SHOP.race(ROWS * 2), other_events=[("reset_tried", {"trial": reset})]))
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("other", [{}, {"service": "worker"}, {"request": "GET /"}, {"when": AT_COMMIT | {"nth": 2}}])
 def test_a_race_takes_its_frames_only_from_a_reset_at_the_same_message(other):
     (finding,) = race_with_reset(StackFrame("/app.py", 2), **other).findings
@@ -139,7 +138,6 @@ def test_a_race_takes_its_frames_only_from_a_reset_at_the_same_message(other):
     assert "row lock" in finding.remedy
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("file", "code", "place"),
     [

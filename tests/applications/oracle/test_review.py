@@ -187,7 +187,6 @@ def test_a_finding_shows_each_column_that_its_key_accepts():
     assert [row[0] for row in finding.rows[1:]] == ["users.calls", "users.balance (in another trial)"]
 
 
-@pytest.mark.thorough
 def test_a_counted_attempt_is_not_blamed_on_the_work_that_it_has_not_done():
     card = new("cards", amount=5)
     shop = app([user(paid=0), card]).twice([user(calls=2, paid=0), card, card]).declaring("cards")
@@ -333,7 +332,6 @@ def test_an_accepted_refund_in_place_of_the_goods_hides_none_beside_them():
     assert verdict(AUDITED.fault([*USUAL_ROWS, refund]), accept=accept) == "unknown"
 
 
-@pytest.mark.thorough
 def test_a_repeat_that_adds_no_row_but_updates_again_neither_passes_nor_fails():
     def retried(*rows):
         return app([audit(), user()]).twice(list(rows)).fault(list(rows), ERROR, OK)

@@ -77,7 +77,7 @@ LEFT_BY_AN_ABORT = {
 }
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=9)
 @pytest.mark.parametrize("name", LEFT_BY_AN_ABORT)
 def test_an_abort_is_judged_alike_with_and_without_a_retry_that_is_done(name):
     usual, left, verdict = LEFT_BY_AN_ABORT[name]
@@ -184,7 +184,6 @@ def test_an_answer_allows_exactly_one_ending_and_a_bug_is_a_finding_of_its_own()
     assert explore(broken, expect=expect).endings == {"done": 1, "undone": 2, "neither": 1}
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("work", "undo"), [(CHARGE, REFUND), (DEBIT, BACK), (CAPTURED, new("refunds", amount=50))])
 def test_a_cancel_that_overtakes_the_worker_leaves_neither_charge_nor_refund(work, undo):
     first, cancelled = [trip("booked", "started", receipt="r"), work, step("pay")], trip("cancelled")

@@ -61,7 +61,6 @@ def test_another_instance_knows_its_own_names_and_still_compares_the_words_besid
     assert not passes(other, "paid by w3", CANCEL)
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("note", "is_right"), [("paid by w99", True), ("void by w99", False), ("paid by w99 twice", False), (None, False)]
 )
@@ -73,7 +72,6 @@ def test_after_a_crash_an_update_may_replace_the_name_that_it_usually_writes_aga
     assert (told(shipping, first).fault(update).verdict() == "pass") == is_right
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "notes",
     [(0, 0, 0), (11, 12, 13), (0, 10, 10), (10, 0, 0), (0, None, None), (11, 12)],

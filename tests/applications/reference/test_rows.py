@@ -42,13 +42,11 @@ CELLS = {
 }
 
 
-@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(("row", "cells"), CELLS.values(), ids=CELLS)
 def test_row_is_flattened(row, cells):
     assert FLATTENER.cells(row) == cells
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "text",
     [

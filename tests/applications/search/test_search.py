@@ -224,7 +224,6 @@ def test_a_suspect_is_printed_and_then_confirmed_before_any_other_trial(workers)
                 assert "trial" not in cluster.log[position : cluster.log.index("Found", position)], seed
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("doubt", "repeated"), [("", ["t2"]), ("It may be late.", ["t2", "t19"])])
 def test_a_cause_is_repeated_again_only_if_a_later_suspect_can_remove_a_doubt(monkeypatch, doubt, repeated):
     [first] = suspects_in("t2")

@@ -64,7 +64,6 @@ def test_only_a_file_that_is_read_keeps_a_second_instance_from_running(use, is_s
     assert bool(second and second.why_not_twice) == is_state
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("use", ["appended to", "read and written"])
 @pytest.mark.linux
 def test_a_use_before_the_first_scan_counts_too(use, tmp_path, monkeypatch):

@@ -129,7 +129,6 @@ def test_duration_round_trips(seconds):
     assert parse_duration(duration_text(seconds)) == seconds
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("seconds", "text"),
     [(0.0, "0s"), (0.05, "50ms"), (0.035, "35ms"), (1.5, "1.5s"), (90.0, "1.5m"), (7200.0, "2h"), (1e-9, "1ns")],

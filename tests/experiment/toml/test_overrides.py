@@ -20,7 +20,6 @@ at = "1s"
 """
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "is_applied"),
     [

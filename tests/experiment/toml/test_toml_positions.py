@@ -71,7 +71,6 @@ def test_values_are_located_in_tricky_syntax():
             assert tomli.loads(f"v = {located_text}")["v"] == value
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("path", "line", "text"),
     [

@@ -76,7 +76,6 @@ def test_advice_on_timeouts_names_no_option_that_the_file_may_not_set():
     assert "request_timeout" not in advice
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_modes_name_options_of_their_pattern(pattern):
     options = load_pattern(pattern).options

@@ -21,7 +21,7 @@ def load_threshold(**keys):
     return load(text, catalogue()).expect.thresholds[0]
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("metric", "bound", "number"),
     [

@@ -99,7 +99,6 @@ def test_reordered_message_is_overtaken_by_the_next() -> None:
     assert 15 < overtaken < 50, "half of the 100 messages are delayed, and the next overtakes most of those"
 
 
-@pytest.mark.thorough
 @given(st.integers(0, 5), st.integers(1, 5))
 def test_skip_and_limit_select_a_range_of_messages(skip: int, limit: int) -> None:
     effect = Effect(match_all, skip=skip, limit=limit)

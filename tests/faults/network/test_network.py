@@ -87,7 +87,6 @@ def test_last_matching_rule_wins_per_property() -> None:
     assert delay_ms(make_network(*rules), "n4", "n2", "learn") == 1
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("rule", "ends", "matches"),
     [

@@ -221,7 +221,6 @@ async def test_coordinator_without_a_majority_refuses_waiting_clients():
     assert not role.is_serving
 
 
-@pytest.mark.thorough
 @pytest.mark.trio
 @pytest.mark.parametrize(
     ("members", "tie_breaker", "is_enough"),

@@ -263,7 +263,6 @@ def test_fixed_election_timeout_does_not_hang(simulate):
     assert run.finished.recording.complete
 
 
-@pytest.mark.thorough
 def test_election_of_five_with_one_crashed_takes_four_requests_and_three_votes(simulate):
     run = simulate(FORCED_ELECTION, seed=1, overrides=[with_faults(CRASH_OF_N5, CANDIDACY_OF_N1)])
     types = [row.type for row in sent_messages(run)]

@@ -82,7 +82,6 @@ def test_dead_letter_was_delivered_as_often_as_tries_says(simulate, tries):
     assert (run.metric("dead-letters"), run.metric("redeliveries")) == (1, tries - 1)
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     "fault",
     [

@@ -111,7 +111,6 @@ def test_read_only_participant_is_never_in_doubt(simulate_transfer):
     assert not run.violated, run.why
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("guarantor", ["a0", "a99"], ids=["the source", "unknown"])
 def test_guarantor_is_a_third_account_that_exists(guarantor, simulate_transfer):
     run = simulate_transfer(overrides=[FOUR_NODES, with_script(transfer(10, guarantor=guarantor))])
@@ -167,7 +166,7 @@ def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, 
     assert outcomes_by_node(run)["n2"] == {"aborted"}
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     "message", ["transfer", "update", "update_ok", "prepare", "vote", "commit", "committed", "transfer_ok"]
 )
@@ -185,7 +184,7 @@ def test_duplicate_commit_message_commits_once(simulate_transfer):
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("message", ["update", "prepare"])
 def test_message_that_comes_after_the_abort_prepares_nothing(message, simulate_transfer):
     run = simulate_transfer(MESSAGE_FAULTS["late"] | {"match": {"message": message, "to": "n3", "nth": 1}})
@@ -242,7 +241,6 @@ def test_heuristic_decision_survives_a_crash(simulate_transfer):
     assert [event["node"] for event in run.events("heuristic_mixed")] == ["n2"]
 
 
-@pytest.mark.thorough
 def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(simulate_transfer):
     run = simulate_transfer(
         crash_at(AFTER_DECISION, restart_after="400ms"),
@@ -253,7 +251,6 @@ def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(sim
     assert not run.violated, run.why
 
 
-@pytest.mark.thorough
 def test_opposite_transfers_do_not_deadlock(simulate_transfer):
     opposite_transfers = with_script(transfer(10), transfer(10, source="a1", dest="a0"))
     delay = {"kind": "delay", "amount": "10ms", "at": "100ms", "duration": "500ms"}
@@ -270,7 +267,7 @@ def test_opposite_transfers_do_not_deadlock(simulate_transfer):
     assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("experiment", "edit"),
     [
@@ -294,7 +291,6 @@ def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
         assert "heuristics-reported" in simulate_and_name_failures()
 
 
-@pytest.mark.thorough
 def test_transfer_succeeds_after_a_lock_timeout(simulate):
     run = simulate("two-phase-commit/lock-wait")
     assert run.verdict == "pass", run.why

@@ -47,7 +47,6 @@ def test_a_folder_called_latest_stops_no_run(tmp_path):
     assert folder.create_run_folder(tmp_path, "x", SEED, STARTED).is_dir()
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name", ["../../etc", "/etc/passwd", "..", ".", "", "a/b", "a\x00b", "-rf", "é" * 300, "a" * 999]
 )

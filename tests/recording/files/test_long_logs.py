@@ -46,7 +46,6 @@ def test_gzip_reads_a_log_that_was_never_closed(recorder, tmp_path, count):
     assert len(subprocess.check_output(["gzip", "-dc", tmp_path / MESSAGES_FILE]).splitlines()) == count
 
 
-@pytest.mark.thorough
 def test_a_log_cut_inside_a_write_is_torn_and_keeps_earlier_rows(recorder, tmp_path):
     path = tmp_path / MESSAGES_FILE
     flush_message(recorder, 1)

@@ -158,7 +158,7 @@ def test_a_newer_format_is_rejected(tmp_path):
     assert "newer" in read_error(write_run(tmp_path, format=99)).what
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize("file", ["verdict.json", "metrics.json"])
 @pytest.mark.parametrize("content", ["[1]", '{"x": 1}', "{", '{"verdict": {}}'])
 def test_malformed_verdict_or_metrics_are_bad_input(run, file, content):

@@ -50,7 +50,6 @@ def test_node_output_is_valid_xml(store):
     assert "\\x1b[2J" in failure.text
 
 
-@pytest.mark.thorough
 def test_expected_failure_passes(store):
     builder, verdict = failed_run()
     run = store(builder, verdict | {"expected": "fail", "as_expected": True, "exit_code": 0})

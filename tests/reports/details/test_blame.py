@@ -122,7 +122,6 @@ def test_run_saves_its_control_runs_and_an_edit_of_them_is_noticed(tmp_path):
         read_run(folder)
 
 
-@pytest.mark.thorough
 def test_ctrl_c_during_a_control_run_keeps_the_failure_without_a_cause(monkeypatch):
     monkeypatch.setattr("chaosctl.runner.causes.simulate_once", Mock(side_effect=KeyboardInterrupt))
     result = CliRunner().invoke(app, ["run", "--simulate", "outbox/not-idempotent"])

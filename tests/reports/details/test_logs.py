@@ -57,7 +57,6 @@ def test_a_rare_line_outranks_retries_and_lines_from_before_the_faults(store):
     assert "4 of 11 unusual lines" in quotes.heading()
 
 
-@pytest.mark.thorough
 def test_a_burst_of_lines_does_not_take_all_quotes(store):
     burst = [(3900, "n1", f"{word} {word}") for word in ("alpha", "beta", "gamma", "delta", "epsilon")]
     assert CAUSE[2] in quoted(logged(store, [CAUSE, *burst]))
@@ -124,7 +123,6 @@ def test_a_log_without_readable_times_is_left_out(store, times):
     assert CAUSE[2] not in page.render(run)
 
 
-@pytest.mark.thorough
 def test_a_link_in_place_of_a_log_is_not_followed(store):
     run = logged(store, [CAUSE])
     log = run.folder / "nodes" / "n2" / "stderr.log"

@@ -6,8 +6,6 @@ Histories are built with `RecordingBuilder` (tests/analysis/checks/recording_bui
 
 import xml.etree.ElementTree as ET
 
-import pytest
-
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.reports.html.lanes import MAX_OPERATIONS, draw, picture_of
 from tests.analysis.checks.recording_builder import MS, RecordingBuilder
@@ -68,7 +66,6 @@ def test_labels_fit_their_bars():
             assert right - xs[bar.begin] >= character_width * len(bar.text)
 
 
-@pytest.mark.thorough
 def test_a_long_history_is_drawn_from_its_end():
     run = RecordingBuilder()
     for number in range(300):

@@ -266,7 +266,6 @@ def test_diagram_shows_the_exchange_in_which_a_trigger_fired(simulated, nth):
     assert sum(line.startswith("client>") for line in lines) == 1
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("when", ['at = "1s"', 'when = { message = "promise" }'])
 def test_paxos_with_a_crash_shows_the_ballot_that_chose_the_value(simulated, when):
     run = simulated(CRASH.format(pattern="paxos", when=when))

@@ -168,7 +168,6 @@ def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     )
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons in verdict.json.")])
 def test_unknown_reasons_are_truncated(store, count, last):
     verdict = UNKNOWN | {"reasons": list("abcde"[:count])}
@@ -234,7 +233,7 @@ def test_broadcast_shows_stable_latency(store):
     ]
 
 
-@pytest.mark.rows(quick=2)
+@pytest.mark.rows(quick=6)
 @pytest.mark.parametrize(
     ("results", "answer", "mark"),
     [

@@ -69,7 +69,6 @@ def test_idle_window_has_its_own_symbol(store):
     assert set(signs[2:]) == {UNICODE.idle}
 
 
-@pytest.mark.thorough
 def test_instant_fault_is_visible(store):
     assert UNICODE.fault in signs_by_label(store(steady_run().fault(9999.9, 9999.9, "crash")))["crash"]
 

@@ -11,8 +11,6 @@ from chaosctl.reports.html import page
 from chaosctl.reports.summary.summary import summary_of
 from tests.reports.terminal.screens import first_screen
 
-pytestmark = pytest.mark.thorough
-
 POINTS = {
     "elections": ["crashes", "starts an election", "request vote", "vote granted: yes", r"becomes leader \(term 2"],
     "leader and workers": [r"downtime +1\.\d+ s", "no standby", "assigns a task", "crashes", "restarts", "done"],
@@ -32,6 +30,7 @@ RUNS = {topic.term: topic.command.split()[-1] for topic in TOPICS if topic.comma
 
 
 @pytest.mark.rows(ci=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("term", RUNS)
 def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     run = replace(simulated(RUNS[term]), folder=Path("run"))  # A long path would take a second row.
@@ -41,9 +40,11 @@ def test_first_screen_has_the_steps_of_its_topic(simulated, term):
     assert "no fault starts" not in text
 
 
+@pytest.mark.thorough
 def test_page_names_the_ends_of_a_key_step(simulated):
     assert "n1 → n2, n3: prepare ballot 1.n1" in page.render(simulated("paxos/duel"))
 
 
+@pytest.mark.thorough
 def test_broken_variant_is_not_explained_in_the_words_of_the_correct_protocol(simulated):
     assert summary_of(simulated("outbox/not-idempotent")).outline is None

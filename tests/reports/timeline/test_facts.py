@@ -230,7 +230,6 @@ def test_link_fault_is_described_by_its_settings(store, kind, keys, expected):
     assert expected in lines_of(store(builder, PASS))[0]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("kind", "text"), [("crash", "restarts n1"), ("pause", "resumes n1"), ("partition", "heals the partition")]
 )

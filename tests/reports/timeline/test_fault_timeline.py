@@ -75,7 +75,6 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     assert "<script>|" not in page.render(run)
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("options", [(), ("--markdown",), ("--html",)])
 def test_shares_of_served_operations_are_left_to_the_long_report(store, options):
     folder = store(plan(), blaming_the_restart()).folder
@@ -133,7 +132,6 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     ]
 
 
-@pytest.mark.thorough
 def test_blamed_fault_is_kept_among_too_many(store):
     builder = RunBuilder(**SERVICE)
     for number in range(150):

@@ -46,7 +46,6 @@ def test_the_end_command_runs_however_the_run_ends(program, signal_number):
     assert json.loads(rows.splitlines()[0])["fault"]["start"] == ["touch", str(marker)]
 
 
-@pytest.mark.thorough
 def test_a_failed_start_command_makes_the_verdict_unknown(run_nodes):
     run = run_nodes("correct", more=command_fault(start=["ls", "/no-such-folder"], end=["true"]))
 

@@ -86,7 +86,6 @@ def test_a_node_that_is_always_busy_and_answers_in_time_is_not_overloaded(simula
     assert (run.verdict, run.metric("overload-time")) == ("pass", 0)
 
 
-@pytest.mark.thorough
 def test_failures_that_a_fault_explains_do_not_make_a_busy_node_overloaded(simulate):
     fault = 'faults = [{ kind = "pause", target = "n1", at = "500ms", duration = "1.5s" }]'
     run = simulate(f"{SINGLE}workload = {{ clients = 10 }}\n{fault}")
@@ -166,7 +165,6 @@ def test_processes_refuse_the_table(tmp_path):
         run_on_processes(plan_of(SINGLE), tmp_path)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("system", "problem"),
     [

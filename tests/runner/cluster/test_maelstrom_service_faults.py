@@ -37,7 +37,6 @@ def _install_pattern(install):
     install("asks-service", "tests.runner.cluster.asks_service:ASKS_SERVICE")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("runtime", "system"),
     [
@@ -88,7 +87,6 @@ def test_a_service_can_be_in_a_partition_group(simulate):
     assert run.metric("availability", phase="faults", node="n3") < 0.3
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("fault", "message"),
     [

@@ -447,7 +447,6 @@ def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monk
     assert wait_for_leftovers(mark) == []
 
 
-@pytest.mark.thorough
 def test_timers_fire_in_order_and_never_early(run):
     async def scenario(cluster):
         runtime = cluster.runtime
@@ -473,6 +472,7 @@ def test_timers_fire_in_order_and_never_early(run):
     run(scenario)
 
 
+@pytest.mark.thorough
 def test_after_a_stall_a_timer_still_fires_before_a_later_sleep_ends(run):
     async def scenario(cluster):
         runtime = cluster.runtime

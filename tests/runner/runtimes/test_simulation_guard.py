@@ -46,7 +46,6 @@ async def start_one_node(simulation: Simulation) -> None:
     await simulation.sleep_until(10 * MS)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", FORBIDDEN_CALLS)
 def test_a_forbidden_call_names_its_location_and_a_replacement(name: str) -> None:
     refusals: list[str] = []

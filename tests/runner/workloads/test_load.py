@@ -79,7 +79,6 @@ def test_only_poisson_users_choose_their_nodes_independently(simulate, arrivals,
     assert [nodes.count(node) / len(nodes) for node in ("n1", "n2", "n3")] == pytest.approx([1 / 3] * 3, abs=0.06)
 
 
-@pytest.mark.thorough
 def test_burst_of_poisson_users_still_goes_to_different_nodes(simulate):
     run = simulate(SINGLE + 'workload = { rate = 30, arrivals = "poisson", burst = 3 }', overrides=["system.nodes=3"])
 

@@ -41,7 +41,6 @@ def test_each_operation_starts_at_home_and_asks_no_node_twice(simulate):
     assert set(writes_sent.values()) == {1}
 
 
-@pytest.mark.thorough
 def test_a_correct_no_does_not_move(simulate):
     recording = simulate(KEEPER, overrides=["workload.options.cas=0.5", "workload.burst=6"]).finished.recording
     refused = [call for call in calls_of(recording, "cas") if call.error == "precondition-failed"]

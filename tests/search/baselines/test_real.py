@@ -143,7 +143,6 @@ def test_latency_regresses_if_it_has_doubled_and_grown_by_20_ms(before_s, now_s,
         assert (change.now, change.unit) == (pytest.approx(1000 * now_s), "ms")
 
 
-@pytest.mark.thorough
 def test_a_slow_machine_does_not_keep_good_numbers_from_passing():
     assert verdicts(Service(), Service(slowness=3, cpu_share=0.3)) == {"pass": JOBS}
 

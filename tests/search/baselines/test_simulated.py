@@ -183,7 +183,6 @@ def test_only_newly_unexpected_verdicts_are_worse(verdict):
     assert not any(change.is_worse for change in find_changes(make_baseline(verdict), make_baseline(), tolerance=1))
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("result", "worse"),
     [
@@ -284,7 +283,6 @@ def test_regression_exits_1(chaosctl, tmp_path):
     assert "2 times" in result.stdout
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
 def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
@@ -375,7 +373,6 @@ def assert_stored_run_reports_the_regression(tmp_path, stdout, sentence):
     assert page.index(sentence) < page.index("latency-p50") < page.index("PASS")
 
 
-@pytest.mark.thorough
 def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
     file.write_text(file.read_text().replace("throughput/all", "mine.py/all"))
@@ -387,7 +384,6 @@ def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
     assert "the baseline has no value: throughput." in " ".join(result.stdout.split())
 
 
-@pytest.mark.thorough
 def test_a_baseline_has_one_line_per_seed_and_metric(saved):
     lines = [line.strip(" ,") for line in (saved / "ask.baseline.json").read_text().splitlines()]
     assert len([json.loads(line) for line in lines if '"as_expected"' in line]) == len(FEW_SEEDS)
@@ -425,7 +421,6 @@ def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
         assert "cannot be compared with its baseline" in (tmp_path / "results" / page).read_text()
 
 
-@pytest.mark.thorough
 def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt

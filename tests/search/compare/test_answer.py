@@ -53,7 +53,6 @@ def test_named_metrics_come_first_whatever_they_show():
     assert {"leader-changes", "availability", "throughput"} <= set(rows)
 
 
-@pytest.mark.thorough
 def test_too_few_seeds_are_named_with_a_number_that_suffices():
     (sentence,) = sentences(contention(seeds=3))
     assert sentence.startswith("3 seeds are too few")

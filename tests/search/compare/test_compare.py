@@ -170,7 +170,6 @@ def test_partial_sample_shows_its_size():
     assert "0.1 s [1]" in text
 
 
-@pytest.mark.thorough
 def test_wide_table_is_split():
     columns = [[make_result(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
     document = as_document(comparison_of(*columns))
@@ -419,7 +418,6 @@ def test_runs_on_processes_are_kept_below_the_comparison(arguments):
     assert "2-nodes-2" in second["runs"][0]
 
 
-@pytest.mark.thorough
 def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
     command = [
         "compare",

@@ -19,6 +19,7 @@ from tests.conftest import HANG_TIMEOUT_S
 from tests.search.pool import jobs
 
 
+@pytest.mark.thorough
 def test_each_job_has_one_result():
     results = list(Pool(jobs.square, workers=2).run(range(500)))
     assert sorted(results) == [(job, job * job) for job in range(500)]
@@ -65,7 +66,6 @@ def test_external_kill_blames_no_job():
     assert not any(isinstance(result, JobFailure) for _job, result in pid_by_job)
 
 
-@pytest.mark.thorough
 def test_jobs_are_taken_lazily_and_close_ends_workers():
     numbers = count()
     finished_jobs = Pool(jobs.worker_pid, workers=2).run(numbers)

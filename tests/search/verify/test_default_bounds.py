@@ -160,7 +160,7 @@ def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
     assert pasted["finished"] == result["finished"][-1:]
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("tolerated", "keys"), [("duplicate", 'lost = ["ping"]'), ("duplicate-request", "reductions = false")]
 )

@@ -134,7 +134,7 @@ def test_the_silent_steps_of_several_nodes_lead_to_a_counterexample():
     assert sorted((step.node, step.kind) for step in steps) == [("n1", "timer"), ("n2", "timer")]
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("check", "verdict"), [("election-safety", "pass"), ("state-machine-safety", "unknown")])
 @pytest.mark.parametrize("expect", ["checks = ['holds']", "verdict = 'fail', violates = ['holds']"])
 def test_an_invariant_that_holds_has_not_compared_anything(check, verdict, expect):

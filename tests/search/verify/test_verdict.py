@@ -46,7 +46,6 @@ def test_nothing_compared_is_unknown():
     assert_unknown(verify("timers = 1"), "was exercised")
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("limit", "advice"), [({"seconds": 0}, "--time"), ({"max_bytes": 1}, "--memory")])
 def test_search_without_time_or_memory_is_unknown(limit, advice):
     write_toy(work("pass"))
@@ -68,13 +67,11 @@ def test_endless_search_can_be_interrupted_and_claims_only_the_finished_bounds()
     assert result["exit_code"] == ExitCode.INTERRUPTED
 
 
-@pytest.mark.thorough
 def test_interrupt_inside_a_role_is_no_violation():
     write_toy(work("raise KeyboardInterrupt"))
     assert_unknown(verify("timers = 1"), "interrupted")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("body", "words"),
     [
@@ -116,7 +113,7 @@ def test_exception_is_a_counterexample(members):
     assert (result["verdict"], result["counterexample"]["violates"]) == ("fail", ["no-exceptions"])
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("dest", ["None", "'n9'", "5"])
 def test_message_to_nobody_is_unknown(dest):
     write_toy(work(f"await self.send({dest}, Ping())"))
@@ -186,7 +183,6 @@ def test_pass_admits_that_a_second_equal_message_is_a_duplicate():
     assert verify("duplicates = 1")["verdict"] == "fail"
 
 
-@pytest.mark.thorough
 def test_a_node_may_rely_on_its_short_timer_ending_before_its_long_one():
     members = """
         async def work(self):
@@ -222,7 +218,6 @@ def test_a_search_that_ends_while_it_confirms_a_violation_is_no_pass(monkeypatch
     assert_unknown(verify("reductions = true"), "election-safety")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("declared", "is_wrong", "verdict", "words"),
     [

@@ -42,7 +42,6 @@ def test_a_truncation_loses_used_bytes(log):
     assert 70_000 <= log.stat().st_size == offset < 70_004
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("file", "is_hit"), [("1.log", True), ("wal/*", True), ("**/*.log", True), ("log", False), ("unused", False)]
 )

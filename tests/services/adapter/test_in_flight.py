@@ -23,7 +23,7 @@ def listener():
         yield listener
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(("progress", "count"), [("waiting", 0), ("accepted", 0), ("read", 1), ("responded", 0)])
 def test_only_a_request_that_the_server_works_on_is_in_flight(listener, progress, count):
     requests, reports = in_flight.InFlightRequests(), []

@@ -165,7 +165,6 @@ def text_of(value: object, size: int = 100) -> str:
     return with_padded_values({"type": "write", "key": 0, "value": value}, size)["value"]
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("size", [1, 100])
 @pytest.mark.parametrize("value", [0, 17, -3, "a word", [1, 2]])
 def test_any_value_of_a_script_comes_back(value, size):
@@ -205,7 +204,6 @@ def error_of(text: str) -> str:
     return ""
 
 
-@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("request_keys", "is_text"),
     [

@@ -1,7 +1,5 @@
 """Tests of `databases.py`, the script that runs experiments slowed down on real servers."""
 
-import pytest
-
 from chaosctl.experiment.load import load
 from chaosctl.runner.catalogue import catalogue
 from tests.services.backends import databases
@@ -10,7 +8,6 @@ CASE = databases.Case("two-phase-commit/partition", backend="embedded")
 SLOWDOWN = 4
 
 
-@pytest.mark.thorough
 def test_the_exceptions_name_existing_experiments():
     assert {*databases.EMBEDDED_ONLY, *databases.SLOWDOWN_OVERRIDES} <= set(databases.experiment_names())
 

@@ -22,8 +22,6 @@ from chaosctl.support.errors import BadInput
 from chaosctl.support.masking import mask
 from tests.services.containers.conftest import SHOP, docker
 
-pytestmark = pytest.mark.thorough
-
 API = {"image": "api", "ports": ["80:8000"]}
 
 EXPERIMENT = """
@@ -351,6 +349,7 @@ def test_compose_passes_on_the_secrets_of_a_build():
     assert [word for word in ("npm_7Hq2x", "pypi-9Zk3") if word in mask(word)] == []
 
 
+@pytest.mark.thorough
 def test_the_url_of_a_server_may_have_any_valid_port():
     services = {"db": {"image": "postgres"}}
     load_project(services, 'system.services.db.url="postgresql://db:65535/shop"')

@@ -51,7 +51,6 @@ def run_lock_holders(tmp_path):
     return lambda *overrides: run_one(plan(*keys, *overrides), tmp_path, simulate=False)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "lost"),
     [

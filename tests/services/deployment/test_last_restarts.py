@@ -55,7 +55,7 @@ def plan_store(folder, promises, mode="saves"):
     return load_plan(folder / "store.toml", seed=1, overrides=(), simulate=False)
 
 
-@pytest.mark.rows(quick=3)
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("promises", "with_data", "only_start"),
     [

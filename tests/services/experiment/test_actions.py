@@ -42,7 +42,7 @@ def action_steps(file):
     ]
 
 
-@pytest.mark.thorough
+@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("file", "steps"),
     [

@@ -39,7 +39,6 @@ def test_the_documentation_shows_the_example_as_it_is():
     assert (ROOT / "examples/tickets/tickets.toml").read_text() in (ROOT / "docs/your-application.md").read_text()
 
 
-@pytest.mark.thorough
 def test_default_faults_reach_each_link_and_each_running_service():
     names = {fault.name for fault in load_file(SHOP, catalogue()).faults}
     assert {f"reset-{program}-to-{server}" for program in ("relay", "worker") for server in ("db", "broker")} <= names
@@ -47,7 +46,6 @@ def test_default_faults_reach_each_link_and_each_running_service():
     assert "migrate" not in str(names)
 
 
-@pytest.mark.thorough
 def test_a_stub_gets_faults_only_on_the_calls_to_it():
     stub = 'system.services.bank={ start = ["bank", "{port:80}"], stub = true }'
     faults = load_file(SHOP, catalogue(), [stub, 'system.environment.BANK="{bank:80}"']).faults
@@ -116,7 +114,6 @@ def test_operations_need_effects_unless_a_server_shows_their_changes():
         load_file(SHOP, catalogue(), ["expect={}", "system.environment={}", f"system.services={{ api = {api} }}"])
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("override", "message"),
     [
@@ -169,7 +166,6 @@ def test_every_server_can_stand_beside_an_application(kind):
     assert {"crash-more", "reset-worker-to-more"} <= {fault.name for fault in experiment.faults}
 
 
-@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("override", "message"),
     [
@@ -190,7 +186,6 @@ def test_a_missing_server_names_its_package(monkeypatch):
         load_plan(SHOP, seed=1, overrides=[], simulate=False)
 
 
-@pytest.mark.thorough
 def test_an_application_cannot_be_simulated():
     with pytest.raises(BadInput, match="cannot be simulated"):
         load_plan(SHOP, seed=1, overrides=[], simulate=True)
@@ -257,7 +252,6 @@ def test_variables_work_in_every_text_and_stay_out_of_results_where_they_may_be_
         load_file(tmp_path / "app.toml", catalogue())
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("loss", "has_half_open"), [(0, True), (0.01, False)])
 def test_the_default_plan_of_one_named_program_fits_its_transport(loss, has_half_open):
     text = f"""
@@ -272,7 +266,6 @@ def test_the_default_plan_of_one_named_program_fits_its_transport(loss, has_half
     assert ("half-open" in {fault.kind for fault in load(text, catalogue()).faults}) == has_half_open
 
 
-@pytest.mark.thorough
 def test_the_default_plan_says_that_it_does_not_split_a_cluster():
     def left_out(*overrides):
         return list(default_plan(load_file(SHOP, catalogue(), overrides)).left_out)

@@ -52,7 +52,6 @@ def test_a_standalone_server_defaults_to_one_node():
     assert load(built_in_file("mariadb"), catalogue()).system.nodes == 1
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("kind", "options", "promised"),
     [

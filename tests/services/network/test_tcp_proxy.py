@@ -251,7 +251,6 @@ async def test_a_delay_does_not_grow_on_a_busy_connection():
         assert await receive(server, segments) == Received(b"." * segments, "open")
 
 
-@pytest.mark.thorough
 async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
     async with proxied_cluster() as cluster, cluster.connect() as client, await cluster.accept() as server:
         started_s = trio.current_time()

@@ -212,7 +212,6 @@ def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
     assert marked_labels(frames) == ([label] if label else [])
 
 
-@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("query", "reads", "writes", "locks"),
     [

@@ -76,7 +76,6 @@ def test_vote_that_arrives_after_a_restart_is_no_decrease():
     assert run.check("monotonic-terms").result == "pass"
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
@@ -181,7 +180,6 @@ def _parse_leader_queries(answers: str) -> RecordingBuilder:
 ALL_FOLLOW_N3 = "n3 became_leader term=2; n1 leader_seen term=2 leader=n3; n2 leader_seen term=2 leader=n3"
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [

@@ -82,7 +82,6 @@ def test_unknown_without_monitors(check):
     assert judge(check, monitored_run(placement={"voter": ("n1",)})) == "unknown"
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("node", "pauses_ms", "events", "verdict"),
     [

@@ -88,7 +88,6 @@ def test_leases_do_not_overlap(events, verdict):
     assert RecordingBuilder(events).check("no-overlapping-leases").result == verdict
 
 
-@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("drifts", "expiry_ms"),
     [

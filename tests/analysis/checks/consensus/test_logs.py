@@ -102,7 +102,6 @@ def test_premature_commit_fails(copies, verdict):
     assert run.check("leader-completeness").result == verdict
 
 
-@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize("check", ["leader-completeness", "elected-by-quorum"])
 @pytest.mark.parametrize(
     ("change", "backers", "verdict"),

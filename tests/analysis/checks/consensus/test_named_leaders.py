@@ -39,7 +39,6 @@ def test_followers_may_learn_their_leader_late(events):
     assert agreement(events).result == "pass"
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
     ("events", "names"),
     [

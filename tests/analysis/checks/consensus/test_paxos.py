@@ -12,7 +12,6 @@ from tests.analysis.checks.recording_builder import RecordingBuilder, ballot
 CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
@@ -87,7 +86,6 @@ def test_unknown_without_proposals():
     assert RecordingBuilder("n1 learned value=1").check("validity").result == "unknown"
 
 
-@pytest.mark.rows(quick=2)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
@@ -153,7 +151,6 @@ def test_only_acceptors_count():
     assert run.check("learned-is-chosen").result == "fail"
 
 
-@pytest.mark.rows(quick=4)
 @pytest.mark.parametrize(
     ("promises", "value", "verdict"),
     [

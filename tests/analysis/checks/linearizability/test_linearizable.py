@@ -216,7 +216,7 @@ def test_equal_writes_without_answers_do_not_multiply_the_search():
     assert result.is_linearizable is False
 
 
-@pytest.mark.rows(quick=1)
+@pytest.mark.rows(quick=7)
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize(("final_read", "verdict"), [(2, "pass"), (1, "fail")])
 def test_a_long_jepsen_log_fails_only_with_a_planted_stale_read(tmp_path, seed, final_read, verdict):

@@ -28,7 +28,6 @@ def judge_audit(events, balances, begin_ms, end_ms, **options):
     return str(run.check("no-fractured-reads-per-node").result)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("events", "balances", "times_ms", "verdict"),
     [

@@ -55,7 +55,6 @@ def test_consistent_books_pass(check):
     assert judge_shop(check) == "pass"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("orders", "books", "expected"),
     [

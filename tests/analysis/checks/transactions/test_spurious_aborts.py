@@ -34,7 +34,6 @@ def judge_refusal(events: str, amount: int, extra_fields: dict | None = None, **
     return refused_transfer(events, amount, extra_fields, **options).check("no-spurious-aborts").result
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("events", "amount", "expected"),
     [

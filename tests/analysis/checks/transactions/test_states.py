@@ -24,7 +24,6 @@ def judge_states(pattern, events):
     return str(run.check("valid-transitions").result)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pattern", "events", "verdict"),
     [

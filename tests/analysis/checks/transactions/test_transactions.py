@@ -412,7 +412,6 @@ WRONG_ABORT = f"{HEURISTIC_ABORT}; {DECIDED}; n3 committed gid=g"
 REPORTED = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
 
 
-@pytest.mark.rows(quick=5)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [

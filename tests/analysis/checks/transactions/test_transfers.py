@@ -74,7 +74,6 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
     assert run.check("response-matches-acceptance").result == verdict
 
 
-@pytest.mark.rows(quick=3)
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [

@@ -76,7 +76,6 @@ DEPENDENT = {
 }
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("later", "paid"), DEPENDENT.values(), ids=DEPENDENT)
 def test_request_that_needs_the_pending_answer_is_not_predicted(later, paid):
     with pytest.raises(Unpredictable, match="a value from the response"):

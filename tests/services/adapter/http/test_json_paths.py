@@ -9,7 +9,6 @@ from chaosctl.services.adapter.http.json_paths import ABSENT, ids_or_count_at, s
 DOCUMENT = {"a.b": 5, "a|b": 5, "items": [{"id": 1, "n": 4}, "[{", {"id": 2, "n": "5", "text": "NQ==", "all": [7, 8]}]}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("path", ["$['a.b']", "$['a|b']", "$.items[?@.id == 2 || @.id == 3].n", "$..text|base64"])
 def test_a_jsonpath_selects_a_value(path):
     assert value_at(DOCUMENT, path) == 5
@@ -34,7 +33,6 @@ def test_a_query_takes_all_matches_and_no_missing_list_for_an_empty_one(path, id
     assert ids_or_count_at(DOCUMENT, path) == ids
 
 
-@pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("key", ["app.value", "$[", "$", "", "a|b", "订.单", "'.", "'.\"", ".\\", '.\\"', ".\\'\""])
 def test_the_suggested_path_finds_the_value_at_any_key(key):
     document = {key: [5]}
