@@ -82,10 +82,33 @@ def test_nested_crash_has_no_effect() -> None:
     assert actions(run) == ["1 crash n1", "6 restart n1"]
 
 
-def test_crash_cancels_a_pause() -> None:
+def test_pause_that_outlasts_a_crash_stops_the_new_process() -> None:
     run = FakeRun({**PAUSE, "duration": "9s"}, {**CRASH, "at": "2s", "restart_after": "1s"}).end()
-    assert actions(run) == ["0 pause n1", "2 crash n1", "3 restart n1"]
+    assert actions(run) == ["0 pause n1", "2 crash n1", "3 restart n1", "3 pause n1", "9 resume n1"]
     assert affected_counts(run) == {"pause": 1, "crash": 1}
+
+
+def test_crash_keeps_a_node_down_whose_restart_was_pending() -> None:
+    run = FakeRun({**CRASH, "at": "1s", "duration": "2s"})
+    run.control.down.add("n1")
+    run.at(2).control.start("n1")
+    assert actions(run.end()) == ["2 crash n1", "3 restart n1"]
+    assert affected_counts(run) == {"crash": 1}
+
+
+@pytest.mark.parametrize(
+    ("outer", "inner", "count"),
+    [
+        ({}, {"disk": "wipe"}, 1),
+        ({}, {"disk": "lose-tail"}, 1),
+        ({"disk": "lose-tail"}, {"disk": "lose-tail", "lost": 2}, 1),
+        ({"disk": "lose-tail"}, {"disk": "lose-tail"}, 0),
+        ({"disk": "wipe"}, {"disk": "lose-tail"}, 0),
+    ],
+)
+def test_nested_crash_has_an_effect_if_it_erases_more(outer, inner, count) -> None:
+    run = FakeRun(CRASH | outer, CRASH | inner | {"name": "inner", "at": "2s", "duration": "1s"}).end()
+    assert affected_counts(run)["inner"] == count
 
 
 def test_end_of_a_pause_does_not_resume_a_crashed_node() -> None:
@@ -178,11 +201,11 @@ def test_clock_fault_survives_an_exit() -> None:
     assert actions(run)[2:] == ["5 send n2"]  # Its clock is right by then, and stays so.
 
 
-def test_pause_does_not_survive_an_exit() -> None:
+def test_pause_survives_an_exit() -> None:
     run = FakeRun({**PAUSE, "target": "n2", "duration": "3s"}, {**CLOCK, "offset": "9s", "at": "1s"}).at(2)
     run.control.down.add("n2")
     run.control.start("n2")
-    assert actions(run.at(4)) == ["0 pause n2", "1 send n2", "2 send n2"]
+    assert actions(run.at(4)) == ["0 pause n2", "1 send n2", "2 pause n2", "2 send n2", "3 resume n2", "3 send n2"]
 
 
 # Disks and database servers.
@@ -217,15 +240,15 @@ PAUSE_OF_N3 = {"kind": "pause", "name": "frozen", "target": "n3", "at": "1s", "d
 SYNC_ERROR_OF_N3 = {"kind": "disk", "name": "failing", "target": "n3", "mode": "fsync-error", "at": "2s"}
 
 
-def test_disk_fault_reaches_a_paused_node_when_it_resumes() -> None:
+def test_disk_fault_affects_a_paused_node_when_it_resumes() -> None:
     run = FakeRun(PAUSE_OF_N3, {**SYNC_ERROR_OF_N3, "duration": "4s"}).end()
-    assert actions(run) == ["1 pause n3", "4 resume n3", "4 send n3", "6 send n3"]
+    assert actions(run) == ["1 pause n3", "2 send n3", "4 resume n3", "4 send n3", "6 send n3"]
     assert affected_counts(run) == {"frozen": 1, "failing": 1}
 
 
 def test_disk_fault_within_a_pause_has_no_effect() -> None:
     run = FakeRun(PAUSE_OF_N3, {**SYNC_ERROR_OF_N3, "duration": "1s"}).end()
-    assert control_messages(run) == [ImpairDisk()]
+    assert control_messages(run) == [ImpairDisk(fsync_error=True), ImpairDisk()]
     assert affected_counts(run) == {"frozen": 1, "failing": 0}
 
 

@@ -110,9 +110,9 @@ def test_no_step_of_another_transaction_stands_between_those_of_the_one_that_is_
 
 
 @pytest.mark.thorough
-def test_a_node_that_crashed_while_paused_does_not_resume(simulated):
-    pause = '{ kind = "pause", target = "n2", at = "200ms", duration = "700ms" }'
-    crash = '{ kind = "crash", target = "n2", at = "400ms", duration = "100ms" }'
+def test_a_node_that_is_down_when_its_pause_ends_does_not_resume(simulated):
+    pause = '{ kind = "pause", target = "n2", at = "200ms", duration = "300ms" }'
+    crash = '{ kind = "crash", target = "n2", at = "400ms", duration = "400ms" }'
     summary = summary_of(simulated(experiment('pattern = "quorum-register"', pause, crash, more="workload.rate = 10")))
     assert [fact.text for fact in summary.facts if fact.nodes] == ["n2 is paused", "n2 crashes", "n2 restarts"]
     assert not any("resume" in getattr(step, "text", "") for step in summary.diagram.steps)

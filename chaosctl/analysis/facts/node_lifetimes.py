@@ -10,10 +10,11 @@ A step that never came, as when a node is not restarted, has the time END_OF_TIM
 """
 
 from collections import defaultdict
-from collections.abc import Collection
+from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import Phases, fault_periods
+from chaosctl.faults.row import FaultRow
 from chaosctl.recording.event_types.runner import Exited, Killed, Ready, RunnerEvent, Started, StopRequested
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording, cached_per_recording
@@ -63,43 +64,28 @@ def nodes_down_at(recording: Recording, time_ns: int) -> set[str]:
 def released_nodes(recording: Recording) -> dict[int, tuple[str, ...]]:
     """Return the nodes that restart or resume at the end of each crash or pause, by its occurrence.
 
-    These are its targets, without those that another fault still keeps down or paused. A pause holds only a running
-    process, so it releases no node that was down at its start, or has crashed since.
+    These are its targets, without those that another fault keeps down. A pause also releases no node that another
+    pause still holds.
     """
-    down: dict[int, list[str]] = {}
-    paused: dict[int, list[str]] = {}
+    stops: dict[int, FaultRow] = {}
     released = {}
     for row in recording.faults:
-        if row.phase == "applied" and row.fault.stops_node_as == "down":
-            down[row.occurrence] = row.targets
-            paused = {number: _without(nodes, [row.targets]) for number, nodes in paused.items()}
-        elif row.phase == "applied" and row.fault.stops_node_as == "paused":
-            paused[row.occurrence] = _without(row.targets, down.values())
-        elif row.phase == "healed":
-            for holds in (down, paused):
-                if row.occurrence in holds:
-                    nodes = holds.pop(row.occurrence)
-                    released[row.occurrence] = tuple(_without(nodes, holds.values()))
+        if row.phase == "applied" and row.fault.stops_node_as:
+            stops[row.occurrence] = row
+        elif row.phase == "healed" and (ended := stops.pop(row.occurrence, None)):
+            states = ("down", ended.fault.stops_node_as)
+            holders = [other for other in stops.values() if other.fault.stops_node_as in states]
+            held = set(chain.from_iterable(other.targets for other in holders))
+            released[row.occurrence] = tuple(node for node in ended.targets if node not in held)
     return released
 
 
-def _without(nodes: list[str], groups: Collection[list[str]]) -> list[str]:
-    return [node for node in nodes if not any(node in group for group in groups)]
-
-
 def unpaused_spans(recording: Recording, node: str, span: Span) -> list[Span]:
-    """Return when a node could run, within a span in which it was up.
-
-    A pause stops only the process that is running when the pause begins. If the node is restarted, its new process
-    runs even while the fault goes on.
-    """
-    starts_ns = [downtime.started_ns for downtime in downtimes_of(recording).get(node, ())]
+    """Return when a node could run, within a span in which it was up."""
     pauses = []
     for fault in fault_periods(recording, END_OF_TIME):
         if fault.row.fault.stops_node_as == "paused" and node in fault.row.targets:
-            restarts_ns = [start_ns for start_ns in starts_ns if start_ns > fault.start_ns]
-            end_ns = min(fault.end_ns, fault.row.resume_ns, *restarts_ns)
-            pauses.append((fault.start_ns, end_ns))
+            pauses.append((fault.start_ns, fault.release_ns))
     return subtract_spans(span, pauses)
 
 

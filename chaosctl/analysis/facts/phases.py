@@ -49,7 +49,7 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     touched: int = 0
     """How many messages or nodes it has affected; 0 if its end was not recorded."""
     killed_ns: int = END_OF_TIME
-    """For a pause or a stall: when the last of its targets crashed, if that happened before it was over."""
+    """For a stall: when its node crashed, if that happened before it was over."""
 
     @property
     def was_killed(self) -> bool:
@@ -57,10 +57,10 @@ class FaultPeriod(msgspec.Struct, frozen=True):
 
     @property
     def release_ns(self) -> int:
-        """When it really ended. A stall outlasts the repair, a pause may resume early, and a crash ends both."""
+        """When it really ended. A stall outlasts the repair unless its node crashes, and a pause may resume early."""
         if self.row.stall_ns:
             return min(self.start_ns + self.row.stall_ns, self.killed_ns)
-        return min(self.end_ns, self.row.resume_ns, self.killed_ns)
+        return min(self.end_ns, self.row.resume_ns)
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -236,21 +236,17 @@ def fault_periods(recording: Recording, end_ns: int) -> list[FaultPeriod]:
 
 
 def _with_kills(periods: list[FaultPeriod]) -> list[FaultPeriod]:
-    """Return these periods, each pause and stall with its `killed_ns`."""
+    """Return these periods, each stall with its `killed_ns`."""
     result = list(periods)
-    survivors: dict[int, set[str]] = {}  # The targets of each active pause or stall, by its position.
+    stalls_by_node: defaultdict[str, list[int]] = defaultdict(list)  # The positions of those since its last crash.
     for position, period in enumerate(periods):
-        if period.row.stall_ns or period.row.fault.stops_node_as == "paused":
-            survivors[position] = set(period.row.targets)
-        if not period.row.is_crash_start:
-            continue
-        for held, nodes in list(survivors.items()):
-            nodes.difference_update(period.row.targets)
-            if periods[held].release_ns <= period.start_ns:
-                del survivors[held]
-            elif not nodes:
-                result[held] = msgspec.structs.replace(periods[held], killed_ns=period.start_ns)
-                del survivors[held]
+        for node in period.row.targets:
+            if period.row.stall_ns:
+                stalls_by_node[node].append(position)
+            elif period.row.is_crash_start:
+                for stall in stalls_by_node.pop(node, ()):
+                    if period.start_ns < periods[stall].release_ns:
+                        result[stall] = msgspec.structs.replace(periods[stall], killed_ns=period.start_ns)
     return result
 
 

@@ -90,8 +90,8 @@ def test_unknown_without_monitors(check):
         pytest.param("n1", [(2400, 5000)], [(5700, "n1", "suspected")], "fail", id="too late after the pause"),
         pytest.param("n1", [(1900, 4000), (3000, 5500)], [], "pass", id="pauses overlap"),
         pytest.param("n1", [(at, at + 10) for at in range(2000, 6000, 500)], [], "fail", id="many short pauses"),
-        pytest.param("n1", [(1900, 6500)], N1_RESTARTS, "fail", id="a restart ends the pause"),
-        pytest.param("n1", [(2500, 6500)], N1_RESTARTS, "fail", id="the pause found no process"),
+        pytest.param("n1", [(1900, 6500)], N1_RESTARTS, "pass", id="a restart does not end the pause"),
+        pytest.param("n1", [(2500, 6500)], N1_RESTARTS, "pass", id="the pause began while it was down"),
         pytest.param("n3", [(2500, 6500)], [], "fail", id="another monitor is paused"),
     ],
 )
