@@ -53,11 +53,18 @@ class FaultRow(Hit, kw_only=True):
     """Why the fault never started. In a healed row, a hint if no message had the label that it selects."""
     advice: str = ""
     """How to start a fault that never started, if that takes more than another time or target."""
+    late_ns: int = 0
+    """In an applied row, how long after its scheduled time the fault began. That is always 0 in a simulation."""
     stall_ns: int = 0
     """In an applied row, for how long a task stalls. It stalls that long even if the fault ends earlier."""
 
     def __post_init__(self) -> None:
         self.kind = self.fault.kind
+
+    @property
+    def scheduled_ns(self) -> int:
+        """When an applied fault would have begun if the runner took no time. Simultaneous faults share this time."""
+        return self.time - self.late_ns
 
     @property
     def onset_ns(self) -> int:

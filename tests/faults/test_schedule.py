@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from chaosctl.faults.row import FaultRow, decode_fault, encode_fault
+from chaosctl.support.units import NS_PER_S
 from tests.faults.fake_run import WORKLOAD_END_S, FakeRun
 
 PAUSE = {"kind": "pause", "target": "n1"}
@@ -276,6 +277,11 @@ def test_rows_round_trip_through_json() -> None:
 def test_end_is_ours_unless_the_file_has_it_even_if_timers_are_late(end: dict[str, str], *, is_cut_short: bool) -> None:
     run = FakeRun({**PAUSE, "at": "500ms", "duration": "100ms"}, {**PAUSE, "at": "1s", **end}, late_s=0.01).end()
     assert [row.is_cut_short for row in run.rows if row.phase == "healed"] == [False, is_cut_short]
+
+
+def test_rows_have_the_scheduled_time_even_if_timers_are_late() -> None:
+    run = FakeRun({**PAUSE, "at": "1s", "duration": "1s", "every": "2s", "count": 2}, late_s=0.01).end()
+    assert [row.scheduled_ns for row in run.rows if row.phase == "applied"] == [NS_PER_S, 3 * NS_PER_S]
 
 
 def test_repetition_that_is_due_as_the_workload_ends_does_not_start() -> None:

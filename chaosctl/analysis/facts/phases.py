@@ -14,7 +14,7 @@ and every other side is a minority.
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from operator import attrgetter, itemgetter
 from typing import Final, Literal
 
@@ -98,6 +98,7 @@ class Phases(msgspec.Struct, frozen=True):
     repair_ns: int | None
     """When chaosctl ended the faults that were still active; None if there were none."""
     faults: tuple[FaultPeriod, ...]
+    faults_by_scheduled_ns: dict[int, list[FaultPeriod]]
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
     sides: tuple[Side, ...]
@@ -120,11 +121,15 @@ class Phases(msgspec.Struct, frozen=True):
         homes = (*recording.info.nodes, *recording.info.regions)
         planned_duration_ns = recording.info.load_end_ns or end_ns
         repairs_ns = [min(fault.end_ns, end_ns) for fault in faults if fault.is_cut_short]
+        faults_by_scheduled_ns = defaultdict(list)
+        for fault in faults:
+            faults_by_scheduled_ns[fault.row.scheduled_ns].append(fault)
         return cls(
             duration_ns=min(planned_duration_ns, end_ns),  # An interrupted run may end earlier.
             end_ns=end_ns,
             repair_ns=min(repairs_ns, default=None),
             faults=tuple(faults),
+            faults_by_scheduled_ns=faults_by_scheduled_ns,
             fault_spans=tuple(merge_spans((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(sides),
             sides_by_node={home: [side for side in sides if home in side.homes] for home in homes},
@@ -146,6 +151,18 @@ class Phases(msgspec.Struct, frozen=True):
             return None
         _, end_ns = self.fault_spans[-1]
         return end_ns
+
+    def faults_begun_within(self, since_ns: int, until_ns: int) -> list[FaultPeriod]:
+        """Return the faults that began at or between these times, and those that were scheduled together with them.
+
+        On processes, faults that are scheduled for the same time begin a few milliseconds apart. Their order is only
+        that of the file, so it must not decide which of them is blamed.
+        """
+        first = bisect_left(self.faults, since_ns, key=attrgetter("start_ns"))
+        stop = bisect_right(self.faults, until_ns, key=attrgetter("start_ns"))
+        times_ns = dict.fromkeys(fault.row.scheduled_ns for fault in self.faults[first:stop])
+        simultaneous = chain.from_iterable(self.faults_by_scheduled_ns[time_ns] for time_ns in times_ns)
+        return sorted(simultaneous, key=attrgetter("start_ns"))
 
     def phase_at(self, time_ns: int) -> PhaseName:
         """Return the phase that a time lies in. A run without faults is "before" throughout."""

@@ -19,6 +19,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.verdict.blame import last_fault_before
 from chaosctl.analysis.verdict.losses import faults_between
 from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.support.units import END_OF_TIME
 
 MIN_UNTOLD_SHARE = 1 / 3
 """An outage of some clients is listed if more than this share of its unserved operations is in no other line."""
@@ -99,4 +100,5 @@ def faults_behind_downtime(recording: Recording) -> list[FaultPeriod]:
     if outage is None or last is None:
         return []
     since_ns = min(last.start_ns, outage.earliest_start_ns)
-    return [fault for fault in faults_between(recording, 0, last.start_ns) if fault.start_ns >= since_ns]
+    suspects = demand_of(recording).phases.faults_begun_within(since_ns, last.start_ns)
+    return [fault for fault in faults_between(recording, 0, END_OF_TIME) if fault in suspects]

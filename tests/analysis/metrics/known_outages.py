@@ -77,6 +77,8 @@ class Fault(NamedTuple):
     kind: str = "crash"
     keys: dict | None = None
     is_cut_short: bool = False
+    late_ms: float = 0
+    """How long after its scheduled time it began."""
 
 
 class Outage(NamedTuple):
@@ -117,7 +119,8 @@ def record(requests: Iterable[Request], faults: Iterable[Fault] = (), timeout_ms
     info.setdefault("nodes", len({request.node for request in requests}))
     run = RunBuilder(end_ms=END_MS, timeout=timeout_ms / 1000, **info)
     for fault in sorted(faults, key=lambda fault: fault.start_ms):
-        run.fault(fault.start_ms, fault.end_ms, fault.kind, keys=fault.keys, is_cut_short=fault.is_cut_short)
+        row = {"keys": fault.keys, "is_cut_short": fault.is_cut_short, "late_ns": round(fault.late_ms * MS)}
+        run.fault(fault.start_ms, fault.end_ms, fault.kind, **row)
     rows = run.recording.operations
     for process, request in enumerate(requests):
         completion = request.ended_ms, request.outcome

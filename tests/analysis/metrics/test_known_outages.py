@@ -210,6 +210,19 @@ def test_a_command_that_causes_an_outage_is_blamed(outage, load, crash_end_ms):
 
 
 @examples
+@given(st.integers(1000, 2000), loads(rate=40, arrivals="even", weights=(1, 0, 0)), st.integers(1, 40), st.booleans())
+def test_faults_that_were_scheduled_together_are_blamed_together(scheduled_ms, load, late_ms, is_first_the_cause):
+    first = Fault(scheduled_ms, 3000, "pause")
+    second = Fault(scheduled_ms + late_ms, 3000, "crash", late_ms=late_ms)
+    cause = first if is_first_the_cause else second
+    run = record(Outage(cause.start_ms, 3000).hit(load.requests()), [first, second])
+    assert [fault.row.name for fault in faults_behind_downtime(run.recording)] == ["pause", "crash"]
+    downtime = Measured("downtime", run)
+    by_fault = [downtime.find(fault=name).value for name in ("pause", "crash")]
+    assert by_fault == pytest.approx([downtime.find().value] * 2, abs=0.05)
+
+
+@examples
 @given(outages(), st.integers(200, 400), SYMPTOMS, EVEN_WRITES, st.booleans())
 def test_an_outage_that_only_the_repair_ends_is_a_lower_bound(earlier, length_ms, symptom, load, is_repaired):
     last = Outage(REPAIR_MS - length_ms, REPAIR_MS, symptom)
