@@ -57,7 +57,7 @@ def test_a_pause_freezes_the_message_under_way_and_is_no_work(simulate):
     assert run.metric("utilization") == pytest.approx(0.020 / 3)
 
 
-@pytest.mark.parametrize("pause", [[], ['{ kind = "pause", target = "n1", at = "117ms", duration = "1s" }']])
+@pytest.mark.parametrize("pause", [[], ['{ kind = "pause", target = "n1", at = "117ms", duration = "1.5ms" }']])
 def test_a_crash_loses_the_queue_and_the_answer_that_had_not_left(simulate, pause):
     # The second answer is sent from 116 to 121 ms. The node is back before that, and a fourth read finds it idle.
     crash = '{ kind = "crash", target = "n1", at = "118ms", restart_after = "1ms" }'
