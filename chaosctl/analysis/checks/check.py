@@ -77,6 +77,8 @@ class Check(Protocol):
     - `timing` says what the check must know about time (see `Timing`).
     - `compares_final_reads = True` says that a part of the check needs final reads. The model checker makes no final
       reads, so it then reports that it could decide the check only in part.
+    - `awaits_work = True` says that the check can tell without final reads whether work is still in flight. The runner
+      then delays those reads while the result is `still_in_flight`.
     - `holds_despite_loss = True` says that a lost write cannot violate it, so an accepted loss never excuses it.
     """
 

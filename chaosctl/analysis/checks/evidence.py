@@ -95,15 +95,6 @@ def count_text(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
-def with_exception(claim: str, count: int, noun: str, excuse: str) -> str:
-    """Return the sentence of a passed check, and mention the `count` cases that the check has excused, if any.
-
-    For example, the claim "Every request took effect" becomes "Every request took effect, except 2 requests still in
-    progress." Here `noun` is "request", and `excuse` is "still in progress".
-    """
-    return f"{claim}, except {count_text(count, noun)} {excuse}." if count else f"{claim}."
-
-
 # The operations of clients, in words.
 
 

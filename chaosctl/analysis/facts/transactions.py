@@ -171,10 +171,10 @@ def branches_of(recording: Recording) -> list[Branch]:
 
 @cached_per_recording
 def settled_by_ns(recording: Recording) -> int:
-    """Return the cutoff time: work from before it must be finished when the run ends, and later work need not be.
+    """Return the cutoff time: work from before it is overdue if it is unfinished when the run ends.
 
     Clients keep sending during the grace period, the time without faults at the end of a run. So their last
-    transactions are always unfinished, and that is no bug. Normally the cutoff is the start of the grace period.
+    transactions may be unfinished without a bug. Normally the cutoff is the start of the grace period.
 
     If the grace period is shorter than an operation's timeout, the cutoff moves back to one timeout before the end.
     But it does not move back past one timeout after the end of a fault. Otherwise a short grace period would hide

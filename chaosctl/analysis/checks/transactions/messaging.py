@@ -16,11 +16,12 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks.check import REDELIVER_ADVICE, Timing, untested_if_disk_lost
 from chaosctl.analysis.checks.damage import MISSING_WRITES
-from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence, with_exception
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, event_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, Reported
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
+from chaosctl.analysis.checks.transactions.in_flight import still_in_flight
 from chaosctl.analysis.facts.deliveries import (
     AcknowledgedMessage,
     acknowledged_messages,
@@ -65,6 +66,7 @@ class NoStuckMessages:
     # The only violation is a message that was delivered too often, which shows in its node's own events. All other
     # findings are only overdue, so they do not affect the timing.
     timing = Timing.NODE_ORDER
+    awaits_work = True
     needs = (Reported("message_stored"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -91,9 +93,10 @@ class NoStuckMessages:
             why = f"{oldest.node} still held message {oldest.message} at the end, {held_s:.3f} s after it stored it."
             return _report_stuck_message(recording, oldest, why, f"stored {oldest.message}", counts)
 
-        claim = "At the end, only dead letters were left" if dead_letter_count else "At the end, no message was left"
-        late_count = sum(isinstance(event, MessageStored) for event in states)
-        return passed(with_exception(claim, late_count, "message", "stored too late to check"), **counts)
+        if late_count := sum(isinstance(event, MessageStored) for event in states):
+            return still_in_flight(recording, late_count, "message")
+        why = "At the end, only dead letters were left." if dead_letter_count else "At the end, no message was left."
+        return passed(why, **counts)
 
 
 class NoLostMessages:
@@ -102,12 +105,13 @@ class NoLostMessages:
     anomaly = Anomaly("message lost", counted_as=("lost-writes",), is_main=False)
     rank = Rank.DATA
     timing = Timing.END_OF_RUN
+    awaits_work = True
     needs = (Reported("message_acknowledged"), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Pass if no message that is due still waits for its consumer.
+        """Pass if no message still waits for its consumer.
 
-        Otherwise tell three cases apart: a message is lost, the broker still holds it, or its queue has stalled.
+        If one is due, tell three cases apart: a message is lost, the broker still holds it, or its queue has stalled.
         """
         messages = acknowledged_messages(recording)
         cutoff_ns = settled_by_ns(recording)  # A message that was acknowledged later may still be on its way.
@@ -119,10 +123,12 @@ class NoLostMessages:
 
         all_messages_text = f"{len(messages)} messages that {_broker_text(recording)} acknowledged"
         if not waiting:
+            if late_count := sum(message.finished_ns is None for message in messages):
+                return still_in_flight(recording, late_count, "message")
             received = sum(message.processed_ns is not None for message in messages)
             why = f"The consumers received {received} of the {all_messages_text}."
             if received < len(messages):
-                why += " The rest were withdrawn, or were sent too late to check."
+                why += " The rest were withdrawn."
             return passed(why, **counts)
         if lost:
             finding = overdue(

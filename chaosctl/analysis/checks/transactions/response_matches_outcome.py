@@ -21,13 +21,13 @@ from chaosctl.analysis.checks.evidence import (
     event_evidence,
     operation_evidence,
     value_text,
-    with_exception,
 )
 from chaosctl.analysis.checks.needs import CompleteRun, Sent
 from chaosctl.analysis.checks.transactions.conservation import audit_evidence
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
+from chaosctl.analysis.checks.transactions.in_flight import still_in_flight
 from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.facts.balances import (
     Audit,
@@ -97,15 +97,14 @@ def _judge_commits(recording: Recording) -> CheckResult:
     outcomes = Counter(call.outcome for group in calls.values() for call in group)
     if not outcomes["ok"]:
         return too_few_operations(recording, "No client received the outcome of a transaction.")
-    # The check passes. Count the acknowledged requests that are still being committed, so that the result mentions
-    # them.
     unfinished = 0
     for legs, group in transactions.items():
         acknowledged_count = sum(call.outcome == "ok" for call in calls[legs])
         committed_count = sum(transaction.is_committed for transaction in group)
         unfinished += max(0, acknowledged_count - committed_count)
-    claim = "No rejected request took effect, and every acknowledged one did"
-    why = with_exception(claim, unfinished, "request", "still in progress")
+    if unfinished:
+        return still_in_flight(recording, unfinished, "acknowledged request")
+    why = "No rejected request took effect, and every acknowledged one did."
     return passed(why, ok=outcomes["ok"], transfers=outcomes.total())
 
 
@@ -131,7 +130,7 @@ def _find_too_few_commits(
 
     A node may acknowledge a transfer before all nodes have committed it. So an incomplete transaction can be:
 
-    - under way: it was still active just before the run ended, and counts like a committed one;
+    - under way: it was still active just before the run ended, and is no finding here;
     - stuck: it should have finished, but no node has aborted it. It may yet commit, so the result is overdue;
     - aborted: it will never commit, so an acknowledgement that depends on it is a violation.
     """

@@ -45,7 +45,7 @@ G_SKIPPED = f"{ACKED_G}; {ACKED_H}; {CONSUMED_H}"
         (f"{G_SKIPPED}; {BROKER_KILLED}; {BROKER_STARTED}; {REDELIVERED}", "unknown"),
         (f"{ACKED_G}; {ACKED_H}; @end-100 {CONSUMED_G}", "unknown"),  # The queue still moves.
         (f"{ACKED_G}; {ACKED_H}; {CONSUMED_G}", "fail"),  # It has not moved for 10 s.
-        (f"@end-100 {ACKED_G}; @end-99 {ACKED_H}; @end-98 {CONSUMED_H}", "pass"),  # Acknowledged as the run ended.
+        (f"@end-100 {ACKED_G}; @end-99 {ACKED_H}; @end-98 {CONSUMED_H}", "unknown"),  # Acknowledged as the run ended.
         (f"{G_SKIPPED}; !n2 killed incarnation=0", "unknown"),  # Its consumer is down.
         (f"{G_SKIPPED}; {BROKER_KILLED}", "unknown"),
         (f"{G_SKIPPED}; !runner server_killed server=n2-db", "unknown"),  # The consumer cannot commit.

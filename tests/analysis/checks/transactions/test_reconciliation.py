@@ -31,7 +31,7 @@ LATE_ON_BUSY_MACHINE = (
         (REPORTED, "fail"),  # A false alarm.
         (f"{DAMAGED}; n1 discrepancy gid=g kind=amount", "fail"),  # The wrong kind.
         (f"{DAMAGED}; {REPORTED}; n1 discrepancy gid=f kind=missing", "fail"),  # One too many.
-        (f"@end-100 {DAMAGED}", "pass"),  # Too late to be found.
+        (f"@end-100 {DAMAGED}", "unknown"),  # Too late to be found.
         (f"{DAMAGED}; @end-1000 !n2 killed incarnation=0", "unknown"),  # n2 is down.
         (f"{REPORTED}; !n2 started lost_syncs=1", "unknown"),  # Its disk forgot something.
         (f"n1 message_acknowledged message=g consumer=n2; {REPORTED}", "pass"),  # A message broker lost it.

@@ -74,8 +74,8 @@ def test_all_participants_commit_or_none(events, verdict):
         (f"{BEGAN}; n2 prepared gid=g effects={{}}; n3 voted_no gid=g; n2 committed gid=g", "fail"),
         # The first copy of the prepare found a locked row, the second did not, and that vote counted:
         (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; {BOTH_COMMIT}", "pass"),
-        (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; @end-10 n2 committed gid=g", "pass"),  # n3 may still commit.
-        (f"{BEGAN}; {PREPARED}; n3 voted_no gid=g; @end-10 n2 committed gid=g", "pass"),  # n3 stays prepared.
+        (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; @end-10 n2 committed gid=g", "unknown"),  # n3 may still commit.
+        (f"{BEGAN}; {PREPARED}; n3 voted_no gid=g; @end-10 n2 committed gid=g", "unknown"),  # n3 stays prepared.
         (f"{BEGAN}; {PREPARED}; n3 voted_no gid=g; n2 committed gid=g", "fail"),  # So it must commit in time.
         (f"{BEGAN}; {PREPARED}; n4 voted_no gid=g; n4 read_only gid=g; {BOTH_COMMIT}", "pass"),
         # A read-only participant has voted yes, so its no to a duplicate prepare does not count:
@@ -93,7 +93,7 @@ def test_no_commit_against_a_vote(events, verdict):
     [
         (ONLY_N2_COMMITTED, "fail"),  # n3 never commits.
         (f"{BEGAN}; n2 prepared gid=g effects={{}}; n2 committed gid=g", "fail"),  # n3 never prepared.
-        (f"{BEGAN}; {PREPARED}; @end-20 {DECIDED}; n2 committed gid=g", "pass"),  # Decided as the run ended.
+        (f"{BEGAN}; {PREPARED}; @end-20 {DECIDED}; n2 committed gid=g", "unknown"),  # Decided as the run ended.
         # n3 is down:
         (f"@grace-1000 {PREPARED}; {DECIDED}; n2 committed gid=g; @end-1000 !n3 killed incarnation=0", "unknown"),
         (f"{BEGAN}; {PREPARED}; n2 committed gid=g; n1 dead_lettered message=g", "unknown"),  # Redelivery is possible.
@@ -213,7 +213,7 @@ def test_audit_may_include_a_concurrent_commit(balance):
         (f"{PREPARED}; n2 committed gid=g; n3 aborted gid=g", "pass"),  # `atomic-commit` finds this one.
         (f"{PREPARED}; n2 committed gid=g", "fail"),
         (f"@grace-500 {PREPARED}; n2 committed gid=g", "fail"),
-        (f"@grace+500 {PREPARED}; n2 committed gid=g", "pass"),  # Prepared after the last heal, still under way.
+        (f"@grace+500 {PREPARED}; n2 committed gid=g", "unknown"),  # Prepared after the last heal, still under way.
         # A late copy of the prepare after the abort, in doubt once more:
         (f"{PREPARED}; n2 committed gid=g; n3 aborted gid=g; n3 prepared gid=g effects={{}}", "fail"),
         (f"{PREPARED}; n2 committed gid=g; @end-1000 !n1 killed", "unknown"),  # The coordinator is down.
@@ -235,7 +235,7 @@ def test_nothing_stays_in_doubt(events, verdict):
         ("", ONLY_DEBITED, "fail"),
         (f"{BEGAN}; {PREPARED}; n2 committed gid=g", ONLY_DEBITED, "fail"),  # n3 is stuck.
         # Decided as the run ended: n2 has committed, n3 is about to.
-        (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", ONLY_DEBITED, "pass"),
+        (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", ONLY_DEBITED, "unknown"),
         # g will make that 95 and 104, which is still wrong.
         (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", {"n2": {"a0": 95}, "n3": {"a1": 99}}, "fail"),
         # The audit of n2 does not fit its commits, and may or may not include g.
@@ -269,7 +269,7 @@ H_HAS_LEFT = 'n1 began gid=h participants=n2+n3; n2 prepared gid=h effects={"a0"
 def test_money_that_a_disk_has_lost_is_told_from_money_in_flight(events, a0, a1, lost):
     run = with_final_audits(RecordingBuilder(events, options=OPTIONS), {"n2": {"a0": a0}, "n3": {"a1": a1}})
     result = run.check("conservation")
-    assert result.result == ("fail" if lost else "pass")
+    assert result.result == ("fail" if lost else "unknown")
     assert sum(damage.amount for damage in result.damage) == lost
 
 
@@ -314,7 +314,7 @@ def test_no_account_is_overdrawn(balance, events, verdict):
         (["ok"], ABORTED, "fail"),  # Acknowledged, and undone.
         (["ok", "ok"], COMMITTED, "fail"),
         (["ok"], ONLY_N2_COMMITTED, "fail"),  # Only n2 committed.
-        (["ok"], f"{BEGAN}; {PREPARED}; @end-10 {DECIDED}", "pass"),  # Decided just now.
+        (["ok"], f"{BEGAN}; {PREPARED}; @end-10 {DECIDED}", "unknown"),  # Decided just now.
         (["ok"], f"{BEGAN}; {PREPARED}; {DECIDED}; @end-1000 !n3 killed", "unknown"),  # n3 is down.
         (["fail:abort"], COMMITTED, "fail"),  # Refused, and done.
         (["fail:abort", "ok"], COMMITTED, "pass"),
@@ -398,7 +398,7 @@ def test_incomplete_recording_does_not_fail(name):
         ('n2 frozen accounts={}; n2 frozen accounts={"a0":5}', "fail"),
         ('n2 frozen accounts={}; n2 frozen accounts={"a0":-5}', "fail"),  # Given back twice.
         ('n2 prepared gid=g effects={"a0":-5}; n2 frozen accounts={"a0":5}', "unknown"),  # In doubt.
-        ('n1 frozen accounts={}; n2 frozen accounts={"a0":5}; n2 committed gid=g', "pass"),  # n2 committed later.
+        ('n1 frozen accounts={}; n2 frozen accounts={"a0":5}; n2 committed gid=g', "unknown"),  # n2 committed later.
         ('n2 frozen accounts={"a0":5}; !n2 started lost_syncs=1', "unknown"),
     ],
 )
@@ -424,7 +424,7 @@ REPORTED = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
         (HEURISTIC_ABORT.replace("=abort", "=commit"), "fail"),  # Without a decision, commit is wrong.
         (f"{WRONG_ABORT}; @end-1000 !n1 killed", "unknown"),  # The coordinator is down.
         (f"{WRONG_ABORT}; !n2 started lost_syncs=1", "unknown"),
-        (f"@end-500 {WRONG_ABORT}", "pass"),  # No time to find out.
+        (f"@end-500 {WRONG_ABORT}", "unknown"),  # No time to find out.
     ],
 )
 def test_wrong_heuristic_decision_is_reported(events, verdict):

@@ -36,7 +36,7 @@ ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
         (f"{ACCEPTED}; {DEBIT}; {WRONG_CREDIT}", "fail"),  # Arrived on another account.
         (f"{DEBIT}; {WRONG_REFUND}", "fail"),  # Paid back to the wrong account.
         (f"{DEBIT}; {CREDIT}; n2 committed gid=g", "fail"),  # Arrived twice.
-        (f"{DEBIT}; {CREDIT}; @end-10 {DEBIT_OF_H}", "pass"),  # h was on its way as the run ended.
+        (f"{DEBIT}; {CREDIT}; @end-10 {DEBIT_OF_H}", "unknown"),  # h was on its way as the run ended.
         (f"@end-10 {DEBIT}", "unknown"),  # So was the only transfer.
         (f"{DEBIT}; @end-1000 !n2 killed incarnation=0", "unknown"),  # n2 is down.
         (f"{DEBIT}; !n2 started lost_syncs=1", "unknown"),  # Its disk forgot what it had.
@@ -82,7 +82,7 @@ def test_answers_match_accepted_transfers(events, outcomes, verdict):
         ("n1 message_stored message=g", "fail"),
         ("n1 message_stored message=g; n1 message_done message=g; n1 message_stored message=g", "fail"),  # Put back.
         ("n1 message_stored message=g; n2 message_done message=g", "fail"),  # Another node's table.
-        ("@end-10 n1 message_stored message=g", "pass"),  # As the run ended.
+        ("@end-10 n1 message_stored message=g", "unknown"),  # As the run ended.
         ("n1 message_stored message=g; n1 dead_lettered message=g gid=g", "pass"),  # Kept and counted.
         # Tried again:
         ("n1 message_stored message=g; n1 dead_lettered message=g; n1 message_stored message=g", "fail"),
