@@ -8,7 +8,9 @@ from collections import defaultdict
 from chaosctl.analysis.facts.membership import is_certain_quorum
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.calls import successful_calls
-from chaosctl.recording.event_types.consensus import Accepted, Ballot
+from chaosctl.recording.event_types import MalformedEventError
+from chaosctl.recording.event_types.consensus import Accepted, Ballot, Promised, Proposed
+from chaosctl.recording.event_types.runner import Started
 from chaosctl.recording.events import events_of, json_key
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import NS_PER_S
@@ -56,6 +58,30 @@ def was_chosen_before(recording: Recording, time_ns: int) -> bool:
     if recording.info.workload != SINGLE_DECREE_WORKLOAD:
         return False
     return any(call.ended_ns < time_ns for call in successful_calls(recording, "propose"))
+
+
+def lacks_ballot_after_disk_loss(recording: Recording) -> bool:
+    """Return whether a node of single-decree Paxos has lost fsynced data, and no ballot has run since it came back.
+
+    Proposers and learners respond from memory, so only a new ballot shows whether the acceptors still have the value.
+    """
+    restarts_ns = [start.time for start in events_of(recording, Started) if start.wiped or start.lost_syncs]
+    if recording.info.workload != SINGLE_DECREE_WORKLOAD or not restarts_ns:
+        return False
+    try:
+        events: list[Promised | Proposed] = events_of(recording, Promised, Proposed)
+    except MalformedEventError:  # The checks report that.
+        return True
+    promisers: defaultdict[Ballot, set[str]] = defaultdict(set)
+    proposed: set[Ballot] = set()
+    for event in events:
+        if event.time < restarts_ns[-1]:
+            continue
+        if isinstance(event, Promised):
+            promisers[event.ballot].add(event.node)
+        else:
+            proposed.add(event.ballot)
+    return not any(len(promisers[ballot]) >= (recording.info.votes_needed or 1) for ballot in proposed)
 
 
 class Tally:

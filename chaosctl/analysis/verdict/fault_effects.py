@@ -9,7 +9,11 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.analysis.facts.chosen_values import advice_for_open_decision, was_chosen_before
+from chaosctl.analysis.facts.chosen_values import (
+    advice_for_open_decision,
+    lacks_ballot_after_disk_loss,
+    was_chosen_before,
+)
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.experiment.fault_table import POWER_CUT
@@ -18,7 +22,7 @@ from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.row import FaultRow, MissedStart
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import FileDamaged, NoFileDamaged, NotTried
-from chaosctl.recording.events import events_of
+from chaosctl.recording.events import events_of, was_emitted
 from chaosctl.recording.recording import Recording
 
 MISSED_CALLS = {
@@ -67,6 +71,12 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             yield CoverageGap(f"not-started/{name}", _describe_missed_start(recording, history))
         elif why := _describe_missed_effect(recording, history, needs_disk_calls=name in disk_faults):
             yield CoverageGap(f"no-effect/{name}", why)
+
+    # A user's pattern may report no ballots at all. Then only the response of its restarted proposer is checked.
+    reports_ballots = was_emitted(recording, "promised") and was_emitted(recording, "proposed")
+    if reports_ballots and lacks_ballot_after_disk_loss(recording):
+        why = "No ballot ran after a node had lost its data, so nothing shows that the chosen value survived."
+        yield CoverageGap("no-ballot", f"{why} Let a proposer that has restarted run a ballot before it responds.")
 
 
 def _tried_faults(recording: Recording) -> dict[str, _FaultHistory]:

@@ -53,6 +53,9 @@ class Consensus(Workload):
 
     Only the first proposals decide anything, so read `decision-latency` rather than the median latency. `learn`
     returns the value that the node has learned, or null.
+
+    If a fault has erased state and no ballot has run since, chaosctl restarts a proposer at the end and sends it one
+    more proposal. Otherwise all nodes would respond from memory.
     """
 
     Options = ConsensusOptions
@@ -98,6 +101,11 @@ class Consensus(Workload):
 
     def final(self) -> list[Invocation]:
         return [Invocation("learn", node=node, final=True) for node in self._learners]
+
+    def last_proposal(self) -> Invocation:
+        """Return a new value for the first proposer, which runs its own ballots even if it is the distinguished one."""
+        proposer = self.placement.get("proposer", self.nodes)[0]
+        return Invocation("propose", next(self._next_value), node=proposer, final=True)
 
 
 class Leadership(Workload):

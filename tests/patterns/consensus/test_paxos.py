@@ -265,3 +265,25 @@ def test_choice_by_fewer_than_the_files_quorum_is_premature(simulate):
     run = simulate("paxos/no-accept-quorum")
     assert run.violated >= {"learned-is-chosen", "agreement"}
     assert run.metric("premature-decisions") > 0
+
+
+WIPED_APART = """
+duration = "600ms"
+grace = "500ms"
+workload.rate = 20
+faults = [{{ kind = "crash", target = {targets}, at = "400ms", disk = "wipe", duration = "10ms" }}]
+[system]
+pattern = "paxos"
+nodes = ["p1", "p2", "a1", "a2", "a3", "l1"]
+roles = {{ proposer = ["p1", "p2"], acceptor = ["a1", "a2", "a3"], learner = ["l1"] }}
+"""
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("proposers", ["duelling", "distinguished"])
+@pytest.mark.parametrize(("targets", "violated"), [(["a1", "a2", "a3"], {"agreement"}), (["a1"], set())])
+def test_a_chosen_value_is_lost_with_the_disks_of_its_acceptors(simulate, targets, violated, proposers):
+    """Every quorum has an acceptor that remembers the value if one of three is wiped, and none has if all are."""
+    run = simulate(WIPED_APART.format(targets=targets), 1, [f"system.options.proposers={proposers}"])
+    assert (run.verdict, run.violated) == ("fail" if violated else "pass", violated)
+    assert run.events("proposed")[-1]["node"] == "p1"
