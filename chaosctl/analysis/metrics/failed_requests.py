@@ -13,13 +13,13 @@ if that still leaves too many, the rare ones are merged.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
 import msgspec
 
 from chaosctl.analysis.facts.phases import PhaseName
-from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of
+from chaosctl.analysis.metrics.demand import Sample, Slice, demand_of, share_in_time, total_weight
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording, RunInfo
 from chaosctl.recording.records import NOT_SENT
@@ -77,16 +77,19 @@ def failure_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Sp
     With `outside`, which has merged spans, the operations that were in flight during one of them are excluded.
     """
     selection = Slice(phase)
-    samples = demand_of(recording).by_slice.get(selection, [])
+    demand = demand_of(recording)
+    samples = demand.by_slice.get(selection, [])
     groups: defaultdict[_Key, list[Sample]] = defaultdict(list)
     for sample in samples:
-        if sample.is_available(selection):
-            continue
-        if not overlapping_spans(outside, (sample.call.due_ns, sample.call.ended_ns)):
+        if not sample.call.is_in_time and not overlapping_spans(outside, (sample.call.due_ns, sample.call.ended_ns)):
             groups[_key_of(sample.call, recording.info)].append(sample)
 
-    due_weight = _weight(samples)
+    due_weight = total_weight(samples)
     reasons = [_reason(key, group, due_weight, recording.info) for key, group in _merge_rare(groups).items()]
+    if samples and (share := share_in_time(samples) - demand.availability(selection)[0]):
+        censored = [sample for sample in samples if sample.is_censored and sample.call.is_in_time]
+        waited = {sample.call.invoked.index for sample in [each for each in censored if each.has_waited] or censored}
+        reasons.append(FailureReason(kind="after-fault", operations=len(waited), share=share))
     return sorted(reasons, key=lambda reason: -reason.share)
 
 
@@ -100,8 +103,6 @@ class _Key(NamedTuple):
 
 
 def _key_of(call: Call, info: RunInfo) -> _Key:
-    if call.is_in_time:
-        return _Key("after-fault")
     if call.error == NOT_SENT:
         return _Key("not-sent", _text_of(call))
     # We test for a missing connection before we test for a timeout. A client that has no other node keeps trying to
@@ -131,7 +132,7 @@ def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
     errors = [key for key in groups if key.kind in ("refused", "error")]
     if len(errors) <= MAX_DISTINCT_ERRORS:
         return groups
-    by_weight = sorted(errors, key=lambda key: -_weight(groups[key]))
+    by_weight = sorted(errors, key=lambda key: -total_weight(groups[key]))
     rare = set(errors) - {key for key in by_weight[:MAX_DISTINCT_ERRORS] if len(groups[key]) > 1}
     merged: defaultdict[_Key, list[Sample]] = defaultdict(list)
     for key, samples in groups.items():
@@ -142,7 +143,7 @@ def _merge_rare(groups: dict[_Key, list[Sample]]) -> dict[_Key, list[Sample]]:
 def _reason(key: _Key, samples: list[Sample], due_weight: int, info: RunInfo) -> FailureReason:
     # An operation may have several samples, but must be counted once.
     calls = {sample.call.invoked.index: sample.call for sample in samples}.values()
-    reason = FailureReason(kind=key.kind, operations=len(calls), share=_weight(samples) / due_weight)
+    reason = FailureReason(kind=key.kind, operations=len(calls), share=total_weight(samples) / due_weight)
     if key.kind in ("timer", "not-sent", "refused", "error"):
         texts = Counter(map(_text_of, calls))
         [(reason.text, _)] = texts.most_common(1)
@@ -163,7 +164,3 @@ def _text_of(call: Call) -> str:
         if part:
             return shorten(str(part), MAX_TEXT_CHARS)
     return ""
-
-
-def _weight(samples: Iterable[Sample]) -> int:
-    return sum(sample.weight for sample in samples)

@@ -19,13 +19,14 @@ from msgspec.structs import asdict
 
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import fault_periods
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import NeverAsked
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
-from chaosctl.support.units import END_OF_TIME, NS_PER_S
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S
 from chaosctl.support.user_code import is_user_file
 
 EXTENSION_FACTOR = 4
@@ -171,6 +172,15 @@ def longer_recovery_advice(timeout_ns: int) -> str:
     """Return the advice for a system that has not recovered within this `recovery_timeout`."""
     suggested_s = max(1, round(EXTENSION_FACTOR * timeout_ns / NS_PER_S))
     return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'
+
+
+def longer_faults_advice(recording: Recording) -> str:
+    """Return the advice for faults that have ended before the requests in them could show success or failure."""
+    demand = demand_of(recording)
+    needed_ns = EXTENSION_FACTOR * demand.longest_healthy_ns
+    if all(end_ns - start_ns >= needed_ns for start_ns, end_ns in demand.lasting_spans):
+        return f"Raise {load_key(recording)}."  # Some clients have sent their only requests at the end of a fault.
+    return f"Let each fault last at least {math.ceil(needed_ns / NS_PER_MS)} ms, within `duration`."
 
 
 def capacity_advice(recording: Recording) -> str:

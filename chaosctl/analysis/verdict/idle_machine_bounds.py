@@ -70,7 +70,7 @@ def idle_range(metric: Metric, measured: MeasuredValue, recording: Recording) ->
             low, high = _duration_range((shortest, longest), metric, measured, margins, recording)
         case "share", "higher":
             low = value - too_good.share
-            high = min(1, value * slowdown + too_bad.share)
+            high = min(1, measured.extra.get("at_most", value) * slowdown + too_bad.share)
         case "share", "lower":  # Late messages can cause every single conflict or stale read.
             low = value - too_bad.share if are_messages_on_time else 0
             high = min(1, value + too_good.share)

@@ -34,6 +34,7 @@ from chaosctl.reports.summary.shutdowns import ignored_signals, repeated_steps
 from chaosctl.reports.wording.formatting import (
     CLIENT_KINDS,
     format_limits,
+    format_rounded,
     join_nonempty,
     time_text,
 )
@@ -127,11 +128,10 @@ def is_fixed(run: StoredRun) -> bool:
 def unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
     """Return a sentence with the measured value and the limits that it has missed."""
     unit = unit_of(run, threshold.metric)
-    value = join_nonempty(
-        " ",
-        number_text(run, threshold.metric, threshold, at_least="at least") or "no value",
-        time_share_words(run, threshold.metric),
-    )
+    number = number_text(run, threshold.metric, threshold, at_least="at least")
+    if threshold.metric == "availability" and threshold.bounds:
+        number = "between {} and {}".format(*(format_rounded(bound, unit) for bound in threshold.bounds))
+    value = join_nonempty(" ", number or "no value", time_share_words(run, threshold.metric))
     allowed = format_limits(threshold.min, threshold.max, unit, strict=threshold.strict)
     return f"{threshold_name(threshold)} was {value}, but the threshold is {allowed}."
 

@@ -156,18 +156,6 @@ def test_a_fault_holds_requests_only_if_it_adds_as_much_latency_as_it_lasts(adde
         assert Measured("availability", run).find(phase="faults").value == availability
 
 
-@pytest.mark.parametrize(("took_ms", "availability"), [(120, 1), (121, 2 / 3)])
-def test_a_response_after_a_fault_waited_for_it_only_if_others_were_twice_as_fast(took_ms, availability):
-    run = record([*drawn("S. "), Request(1200, took_ms)], [Fault(1000, 1250)])
-    assert Measured("availability", run).find(phase="faults").value == availability
-
-
-@pytest.mark.parametrize(("took_ms", "availability"), [(8, 1), (9, 0.5)])
-def test_a_response_at_the_usual_latency_did_not_wait_for_a_fault(took_ms, availability):
-    run = record([*drawn(". "), Request(1100, took_ms)], [Fault(1000, 1101)])
-    assert Measured("availability", run).find(phase="faults").value == availability
-
-
 @pytest.mark.parametrize("start_ms", [0, 500])
 def test_requests_that_wait_long_after_a_fault_do_not_set_the_usual_latency(start_ms):
     run = record(Outage(start_ms, start_ms + 4000, "hold").hit(drawn("")), [Fault(start_ms, start_ms + 50)])
