@@ -76,8 +76,9 @@ def test_downtime_of_a_picture(picture, healthy, f, expected_ms):
     assert times_ms(record(drawn(picture, healthy)), f=f) == expected_ms
 
 
-def test_an_outage_may_begin_before_the_first_request():
-    assert times_ms(record(drawn("xxx")[10:], [Fault(900, 1250)])) == (200, 300, 1302)
+def test_the_first_gap_begins_with_the_first_request_or_fault():
+    assert times_ms(record(drawn("")[10:])) == (0, 0, 102)
+    assert times_ms(record(drawn("xxx")[10:], [Fault(900, 1250)])) == (200, 300, 402)
 
 
 def test_each_phase_gets_its_part_of_an_outage():
