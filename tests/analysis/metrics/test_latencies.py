@@ -36,8 +36,7 @@ def test_percentiles_are_by_nearest_rank():
     ("failure", "expected", "counted_as", "samples"),
     [
         pytest.param((20, "fail:abort"), 20, "left_out", 2, id="no slower than a success"),
-        pytest.param((40, "fail:abort"), 40, "slow_errors", 3, id="four times the median"),
-        pytest.param((41, "fail:abort"), AtLeast(41), "slow_errors", 3, id="slower"),
+        pytest.param((900, "fail:abort"), 900, "slow_errors", 3, id="an error came back"),
         pytest.param((25, "info:timeout"), AtLeast(25), "slow_errors", 3, id="the node timed out"),
         pytest.param(TIMEOUT, OVER_THE_TIMEOUT, "timed_out", 3, id="the client timed out"),
         pytest.param((1500, "info:net-timeout"), AtLeast(1500), "timed_out", 3, id="the client waited longer"),
@@ -58,7 +57,7 @@ def test_a_failure_counts_if_its_client_had_to_wait(failure, expected, counted_a
         pytest.param([500], [TIMEOUT] * 2, OVER_THE_TIMEOUT, id="most time out"),
         pytest.param([], [TIMEOUT], OVER_THE_TIMEOUT, id="all time out"),
         pytest.param([], [(5, "fail:abort")], None, id="all fail at once"),
-        pytest.param([10], [(100, "fail:abort"), TIMEOUT], AtLeast(100), id="the quicker of two that gave up"),
+        pytest.param([10], [(100, "info:timeout"), TIMEOUT], AtLeast(100), id="the quicker of two that gave up"),
         pytest.param([10], [(5, "fail:abort")] * 2, 10, id="most fail at once"),
         pytest.param([10], [UNSENT], 10, id="half are not sent"),
         pytest.param([10] * 50, [UNSENT] * 51, AtLeast(10), id="most are not sent"),

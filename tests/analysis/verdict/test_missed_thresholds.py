@@ -50,7 +50,7 @@ def judge(run, metric, **keys):
         (2, TIMEOUT, "latency-p99", {"max": 200}, "fail", 1000),
         (1, TIMEOUT, "latency-max", {"max": 200}, "fail", 1000),
         (25, SLOW_ERROR, "latency-p95", {"max": 200}, "fail", 400),
-        (25, SLOW_ERROR, "latency-p95", {"max": 500}, "unknown", 400),
+        (25, SLOW_ERROR, "latency-p95", {"max": 500}, "pass", 400),
         (25, (30, "fail:temporarily-unavailable"), "latency-p95", {"max": 25}, "fail", 30),
         (25, (30, "fail:temporarily-unavailable"), "latency-p95", {"max": 35}, "pass", 30),
         (25, (30, "info:timeout"), "latency-p95", {"max": 35}, "unknown", 30),
