@@ -18,6 +18,8 @@ from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.validation.scope import Scope
 from chaosctl.experiment.values import duration_text
 
+LATENCY_METRICS = ("latency-p50", "latency-p95", "latency-p99", "latency-max")
+
 
 class _Adaptation(NamedTuple):
     """A default that differs from the one on a local network."""
@@ -45,10 +47,12 @@ def describe_adaptations(experiment: Experiment, timeouts: Timeouts) -> Iterator
 
 
 def check_adapted_thresholds(scope: Scope, experiment: Experiment, timeouts: Timeouts) -> None:
-    """Report each threshold whose metric depends on a default that the network has changed."""
+    """Report each threshold that the client timeout cannot measure, or that depends on an adapted default."""
     # A recording can no longer be given another load, and a swarm chooses its own.
     if scope.catalogue.is_for_recording or experiment.generated.drawn_faults:
         return
+    if _check_latency_limits(scope, experiment, timeouts):
+        return  # The advice below could contradict the timeout that those limits need.
     adaptations = list(_adaptations(experiment, timeouts))
     for number, threshold in enumerate(experiment.expect.thresholds):
         keys = scope.catalogue.workload_keys_behind(threshold)
@@ -60,6 +64,27 @@ def check_adapted_thresholds(scope: Scope, experiment: Experiment, timeouts: Tim
                     f"because of {adaptation.cause}. "
                     f"State the one that you mean, such as workload.{adaptation.key} = {adaptation.value}.",
                 )
+
+
+def _check_latency_limits(scope: Scope, experiment: Experiment, timeouts: Timeouts) -> bool:
+    """Report the highest limit on latency if requests time out before it, and return whether it was reported.
+
+    Such a limit could never fail, because a timeout shows only that the response would have taken longer.
+    """
+    limits_s = {}
+    for number, threshold in enumerate(experiment.expect.thresholds):
+        if threshold.metric in LATENCY_METRICS and threshold.max is not None:
+            limits_s[number] = threshold.max / 1000
+    if not limits_s or max(limits_s.values()) <= timeouts.longest_request_s:
+        return False
+    number = max(limits_s, key=limits_s.__getitem__)
+    scope.diagnostics.add(
+        ("expect", "thresholds", number),
+        f"requests time out after {timeouts.longest_request_s:g} s, so clients cannot measure a latency of "
+        f"{limits_s[number]:g} s. Lower the limit, or state a longer timeout, "
+        f'such as workload.timeout = "{duration_text(2 * limits_s[number])}".',
+    )
+    return True
 
 
 def _adaptations(experiment: Experiment, timeouts: Timeouts) -> Iterator[_Adaptation]:

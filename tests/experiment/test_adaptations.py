@@ -69,13 +69,22 @@ def lines_that_it_needs(text):
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize(("limit", "verdict"), [("950ms", "fail"), ("1400ms", "fail"), ("1600ms", "pass")])
+def test_a_limit_on_latency_needs_a_timeout_that_can_measure_it(simulate, limit, verdict):
+    """The only server is paused for 1.5 s, and its peers give up a request after 0.9 s by default."""
+    text = file_of("single", PAUSE, threshold=f"latency-max < {limit}")
+    [line] = lines_that_it_needs(text)
+    assert simulate(text + line).verdict == verdict
+
+
+@pytest.mark.thorough
 @settings(max_examples=10)
 @given(
     pattern=st.sampled_from(["single", "eventual", "quorum-register"]),
     fault=st.sampled_from([PAUSE, WIPE, ISOLATION]),
     latency_ms=st.sampled_from(LATENCIES_MS),
     threshold=st.sampled_from(
-        ["availability >= 99%", "throughput >= 15/s", "lost-writes <= 10", "lost-writes == 0", "latency-p50 < 1s"]
+        ["availability >= 99%", "throughput >= 15/s", "lost-writes <= 10", "lost-writes == 0", "latency-p50 < 800ms"]
     ),
 )
 def test_a_threshold_and_the_lines_that_it_needs_never_change_the_history(pattern, fault, latency_ms, threshold):
@@ -189,7 +198,7 @@ def test_a_latency_says_that_it_includes_resends(is_sticky):
     rest = f'system.options.send_timeout = "200ms"\nworkload = {{ rate = 10, sticky = {str(is_sticky).lower()} }}'
     pause = '{ kind = "pause", target = "n1", at = "1s" }'
     latency = row(
-        invoke(file_of("transactional-message", pause, threshold="latency-max < 1s", rest=rest)), "latency-max"
+        invoke(file_of("transactional-message", pause, threshold="latency-max < 800ms", rest=rest)), "latency-max"
     )
     assert int(re.search(r"(\d+) ms", latency)[1]) // 200 == (1 if is_sticky else 2)
     assert ("including resends to other nodes" in latency) is not is_sticky

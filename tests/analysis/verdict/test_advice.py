@@ -39,7 +39,6 @@ def follow(why: str, experiment: Experiment) -> list[str]:
         "Reduce workload.rate": f"workload.rate={(experiment.rate or 0) / 4}",
         "Choose a target that is running": "faults[1].target=n3",
         "Change its `when`": 'faults[0].when={ message = "commit" }',
-        "raise `timeout` in [workload]": f"workload.timeout={5 * experiment.workload.timeout}s",
         "set `max` to the longest that you would accept": 'expect.thresholds=["downtime <= 1s"]',
         "Change its `match`": "faults[0].match.nth=1",
     }
@@ -108,12 +107,6 @@ PROVOCATIONS = {
     "point that is too rare": (BANK, with_faults(CRASH | FIRST_DECISION | {"at": "600ms"}), "faults[0].when.nth=900"),
     "rare requests": (STORE, "workload.rate=5", 'expect.thresholds=["downtime < 100ms"]'),
     "no downtime at all": (STORE, 'expect.thresholds=["downtime <= 0"]'),
-    "latency beyond the timeout": (
-        STORE,
-        "workload.timeout=200ms",
-        with_faults(CRASH | {"kind": "pause", "at": "600ms", "duration": "300ms"}),
-        'expect.thresholds=["latency-max < 1s"]',
-    ),
     "short recovery": (
         RAFT,
         "grace=1ms",
