@@ -9,7 +9,6 @@ several round trips of an operation. A node's timeout of 50 ms does not outlast 
 """
 
 from collections.abc import Iterator
-from math import ceil
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -21,9 +20,6 @@ from chaosctl.node.pattern import Pattern, RequestTimeout
 
 ROUND_TRIPS_PER_OPERATION = 4
 """How many round trips a client's timeout must cover: to its node, to the leader, and two phases of the protocol."""
-
-LOCAL_FIRST_ELECTION_S = 0.5
-"""How long a pattern may need to elect its first leader on a local network."""
 
 
 class _TimingProblem(NamedTuple):
@@ -53,13 +49,13 @@ class TimeoutAdvice:
     @property
     def text(self) -> str:
         """What to change so that the times in the file suit its network; empty if they do."""
-        problems = [self._timeout_problem(), self._first_election_problem()]
-        return " ".join(f"{problem.reason} {problem.remedy}" for problem in problems if problem)
+        problem = self._timeout_problem()
+        return f"{problem.reason} {problem.remedy}" if problem else ""
 
     @property
     def reason(self) -> str:
-        """The first reason why the times in the file do not suit its network; empty if they do."""
-        problem = self._timeout_problem() or self._first_election_problem()
+        """The reason why the times in the file do not suit its network; empty if they do."""
+        problem = self._timeout_problem()
         return problem.reason if problem else ""
 
     @property
@@ -144,17 +140,6 @@ class TimeoutAdvice:
             cause = max(cause, self._round_trips.to_clients, key=attrgetter("seconds"))
         remedy = f"Set {_assignments_text(advised_s)}."
         return _TimingProblem(f"Some timeouts are too short for {cause.text}.", remedy)
-
-    def _first_election_problem(self) -> _TimingProblem | None:
-        """Say by how much to delay the faults, if one may come before the first election is over."""
-        if self._timeouts.factor == 1 or not self._has_elections:
-            return None
-        starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
-        election_s = self._timeouts.factor * LOCAL_FIRST_ELECTION_S
-        if not starts or min(starts) >= election_s:
-            return None
-        remedy = f'Add {ceil(election_s - min(starts))} s to "duration" and to "at" of each fault.'
-        return _TimingProblem(f"The first election may take {election_s:g} s on this network.", remedy)
 
 
 def _assignments_text(seconds_by_key: dict[str, float]) -> str:

@@ -81,12 +81,19 @@ def test_a_default_timeout_is_not_saved_but_derived_again():
     assert list(plan_of(saved, overrides=["network.latency=1ms"]).subject.timeout_advice.notes()) == []
 
 
-def test_a_fault_that_comes_before_the_first_election_is_named():
-    assert plan_of(on_slow_network("raft")).subject.timeout_advice.text == ""
-    assert (
-        'Add 4 s to "duration"'
-        in plan_of(on_slow_network("raft"), overrides=["faults[0].at=1s"]).subject.timeout_advice.text
-    )
+@pytest.mark.thorough
+@pytest.mark.parametrize("timeout", ["300ms", "1s"])
+def test_an_undecided_threshold_is_its_own_reason_on_a_slow_network(simulate, timeout):
+    """Four requests a second cannot show a downtime of 400 ms, whether the timeout suits the network or not."""
+    text = f"""
+        duration = "3s"
+        system.pattern = "raft"
+        network.latency = "50ms"
+        workload = {{ rate = 4, timeout = "{timeout}" }}
+        faults = [{{ kind = "crash", target = "follower", at = "2s", restart_after = "200ms" }}]
+        expect.thresholds = ["downtime < 400ms"]
+    """
+    assert simulate(text, seed=1).finished.verdict.cause == "downtime"
 
 
 def test_heartbeats_stay_shorter_than_a_configured_timeout():

@@ -96,7 +96,9 @@ def _with_overriding_reason(
             others = [reason for reason in reasons if reason.cause != OVERLOADED]
             return [*overloads, reason_from(name, check), *others]
     advice = recording.info.timing.timeout_advice  # Set if the system's timeouts are too short for its network.
-    if advice and recording.complete:
+    # Short timeouts explain why a run tested too little. A threshold that is undecided by itself has its own reason.
+    has_tested_too_little = bool(reasons) or any(check.result is Verdict.UNKNOWN for check in checks.values())
+    if advice and recording.complete and has_tested_too_little:
         without_advice = recording.info.timing.timeout_reason
         return [VerdictReason(advice, cause="short-timeouts", text_without_advice=without_advice), *reasons]
     return reasons
