@@ -30,7 +30,7 @@ class ListedOutage(NamedTuple):
 
     outage: OutageEstimate
     homes: Collection[str]
-    """Empty for all clients. During a partition, even an outage of the system has homes: the side that goes on."""
+    """Empty for all clients. During a partition, even an outage of the system has homes: the side that counts."""
 
 
 @cached_per_recording
@@ -45,8 +45,8 @@ def listed_outages(recording: Recording) -> list[ListedOutage]:
     phases = demand_of(recording).phases
     listed: list[ListedOutage] = []
     for outage in notable_outages(outages.of_system):
-        side = phases.side_of(outage.missed[0].home, outage.start_ns)
-        listed.append(ListedOutage(outage, side.homes if side in outages.available_sides else ()))
+        cut_off = outages.cut_off_homes_at(outage.start_ns)
+        listed.append(ListedOutage(outage, outages.homes - cut_off if cut_off else ()))
 
     told: set[int] = set()  # The unserved operations that some line covers.
     for outage in outages.of_system:

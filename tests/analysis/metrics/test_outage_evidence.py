@@ -4,7 +4,6 @@ import pytest
 
 from chaosctl.analysis.metrics.degradation import degraded_periods
 from tests.analysis.metrics.known_outages import (
-    END_MS,
     REPAIR_MS,
     Fault,
     Load,
@@ -203,13 +202,32 @@ def test_a_degraded_period_leaves_out_only_successes_that_chance_does_not_explai
     assert (period.start_ns / MS, period.end_ns / MS) == period_ms
 
 
-@pytest.mark.parametrize(("read_count", "is_down"), [(2, False), (3, True)])
-def test_a_side_without_a_quorum_stays_available_only_if_it_serves_each_kind(read_count, is_down):
-    """n2 is isolated, and serves nothing. n1 serves writes, and rejects some reads."""
-    isolated = Outage(1000, 3000).hit(Request(at_ms, 2, "cas", "n2") for at_ms in range(0, END_MS, 100))
-    run = record(drawn("." * 10 + "R." * read_count) + isolated, quorum=None)
-    run.fault(1000, 3000, "partition", groups=[["n1"], ["n2"]])
-    assert times_ms(run)[1] == (2000 if is_down else 0)
+@pytest.mark.rows(quick=1)
+@pytest.mark.parametrize("symptom", ["reject", "hold"])
+@pytest.mark.parametrize(
+    ("sides", "unserved"),
+    [
+        ("1 23", "23"),
+        ("1 23", "1"),
+        ("1 2", "1"),
+        ("1 2", "2"),
+        ("1 2", "12"),
+        ("1 2 3", "23"),
+        ("1 2 3", "2"),
+        ("12 34 5", "345"),
+        ("12 34 5", "34"),
+    ],
+)
+def test_without_a_quorum_the_system_is_down_if_most_clients_get_nothing(sides, unserved, symptom):
+    """Each digit is a node, and the clients of the `unserved` ones get nothing during a partition of 2 s."""
+    groups = [[f"n{digit}" for digit in side] for side in sides.split()]
+    node_count = sum(map(len, groups))
+    requests = []
+    for request in Load(rate=25, nodes=node_count).requests():
+        requests += Outage(1000, 3000, symptom).hit([request]) if request.node[1] in unserved else [request]
+    run = record(requests, quorum=None)
+    run.fault(1000, 3000, "partition", groups=groups)
+    assert Measured("downtime", run).verdict(max=1) == ("fail" if 2 * len(unserved) > node_count else "pass")
 
 
 def test_the_gap_of_a_rare_kind_does_not_widen_the_bound_that_comparisons_use():
