@@ -313,6 +313,22 @@ def test_a_harmless_crash_amid_slow_responses_is_no_outage(nodes, load, delay_ms
     assert Measured("downtime", run).find().value == 0
 
 
+@examples
+@given(THREE_NODES, st.integers(50, 600), st.integers(100, 900), st.integers(1, 6), SYMPTOMS, st.data())
+def test_a_brief_delay_is_no_outage_while_another_node_is_down(load, amount_ms, length_ms, hops, symptom, data):
+    slow = delay(1500, 1500 + length_ms, amount_ms)
+    start_ms = data.draw(st.sampled_from([1000, slow.start_ms, slow.start_ms + 50]))
+    dead = Outage(start_ms, data.draw(st.sampled_from([3500, slow.end_ms])), symptom)
+    requests = []
+    for request in load._replace(arrivals="even").requests():
+        time_ms = request.sent_ms
+        for _ in range(hops):
+            time_ms += request.took_ms / hops + (amount_ms if slow.start_ms <= time_ms < slow.end_ms else 0)
+        delayed = request._replace(took_ms=time_ms - request.sent_ms)
+        requests += dead.hit([delayed]) if delayed.node == "n3" else [delayed]
+    assert Measured("downtime", record(requests, [slow, dead.fault])).verdict(max=0.1) != "fail"
+
+
 # Availability.
 
 
@@ -347,7 +363,7 @@ def test_availability_is_the_ratio_of_requests_that_succeeded_in_time(outage, lo
 @given(LONG_OUTAGES, EVEN_WRITES, TIMEOUTS_MS, st.data())
 def test_nothing_is_available_during_a_fault_that_stops_or_holds_all_requests(outage, load, timeout_ms, data):
     span = outage.start_ms, outage.end_ms
-    fault = data.draw(st.sampled_from([outage.fault, Fault(*span, "delay"), delay(*span, amount_ms=2000)]))
+    fault = data.draw(st.sampled_from([outage.fault, Fault(*span, "delay")]))
     run = record(outage.hit(load.requests()), [fault, *data.draw(harmless_faults(*span))], timeout_ms)
     availability = Measured("availability", run)
     assert [availability.find(phase=phase).value for phase in ("before", "faults", "after")] == [1, 0, 1]
