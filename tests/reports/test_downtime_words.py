@@ -12,10 +12,10 @@ pytestmark = pytest.mark.thorough
 
 SINGLE = 'duration = "3s"\nsystem = { pattern = "single", nodes = 1 }\n'
 
-RARE_AUDITS = """duration = "8s"
-system.pattern = "transactional-message"
-workload.rate = 20
-faults = [{ kind = "crash", when = { failpoint = "participant.local-commit:post" }, at = "2s", duration = "2s" }]
+RARE_WRITES = """duration = "6s"
+system = { pattern = "single", nodes = 1 }
+workload = { rate = 20, options.reads = 0.95 }
+faults = [{ kind = "pause", target = "n1", at = "2s", duration = "1500ms" }]
 """
 
 PAUSED_LOAD = """workload.stages = [
@@ -66,10 +66,10 @@ def test_an_isolated_minority_is_not_said_to_lose_only_one_kind_of_operation(see
 
 
 def test_a_rare_kind_that_widens_the_bound_is_named_and_the_advised_threshold_passes():
-    text = screen(RARE_AUDITS, "downtime < 1s", seed=3)
-    assert 'Too few "audit" requests' in text
+    text = screen(RARE_WRITES, "downtime < 1700ms", seed=8)
+    assert 'Too few "write" requests' in text
     advised = re.search(r'add "(for \w+)" after the limit', text)[1]
-    assert "✓ PASS" in screen(RARE_AUDITS, f"downtime < 1s {advised}", seed=3)
+    assert "✓ PASS" in screen(RARE_WRITES, f"downtime < 1700ms {advised}", seed=8)
 
 
 @pytest.mark.parametrize(

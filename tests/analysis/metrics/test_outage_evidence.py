@@ -230,6 +230,29 @@ def test_without_a_quorum_the_system_is_down_if_most_clients_get_nothing(sides, 
     assert Measured("downtime", run).verdict(max=1) == ("fail" if 2 * len(unserved) > node_count else "pass")
 
 
+@pytest.mark.rows(quick=1)
+@pytest.mark.parametrize(
+    ("asked", "leader", "others", "verdict"),
+    [
+        pytest.param("n2", "n1", "n1", "pass", id="at-a-dead-follower"),
+        pytest.param("n1", "n1", "n2", "unknown", id="at-a-running-node"),
+        pytest.param("n2", "n2", "n1", "unknown", id="at-the-dead-leader"),
+        pytest.param("n2", "n1", "n2", "unknown", id="at-the-only-node-that-gets-this-kind"),
+    ],
+)
+def test_a_rare_kind_may_be_down_unless_a_dead_follower_explains_its_failure(asked, leader, others, verdict):
+    rare = [Request(500, 2, "cas", others), Request(2000, 2, "cas", asked).failed(), Request(3500, 2, "cas", others)]
+    run = record(drawn("") + rare, leader_event="became_leader").fault(1000, 3000, targets=["n2"])
+    run.event(100, leader, "became_leader", term=1)
+    assert Measured("downtime", run).verdict(max=1) == verdict
+
+
+def test_a_streak_at_a_dead_follower_neither_proves_nor_excludes_an_outage_of_its_kind():
+    failures = [Request(at_ms, 2, "cas", "n2").failed() for at_ms in (1100, 2000, 2900)]
+    run = record([*drawn(""), Request(500, 2, "cas"), *failures, Request(3500, 2, "cas")])
+    assert Measured("downtime", run.fault(1000, 3000, targets=["n2"])).verdict(max=1) == "unknown"
+
+
 def test_the_gap_of_a_rare_kind_does_not_widen_the_bound_that_comparisons_use():
     value = Measured("downtime", record(drawn("r....xRx........r"))).find()
     assert (value.bound_f, value.upper_bound, value.own_upper_bound) == ("read", 1.602, 0.402)
