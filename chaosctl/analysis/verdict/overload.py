@@ -255,19 +255,25 @@ def _fastest_ns(recording: Recording) -> dict[str, int]:
 # What to change.
 
 
+def unloaded_latency_s(recording: Recording) -> float | None:
+    """Return the latency without any queue, which is above 0, or None if nothing succeeded."""
+    fastest_ns = _fastest_ns(recording)
+    return max(mean(fastest_ns.values()), 1) / NS_PER_S if fastest_ns else None
+
+
 def rate_advice(recording: Recording) -> str:
     """Advise a rate that the system can serve, and that is at most half of this run's rate.
 
     We estimate the system's capacity from its fastest answers, because they have not waited in a queue.
     """
     info = recording.info
-    fastest_ns = _fastest_ns(recording)
+    latency_s = unloaded_latency_s(recording)
     if info.load.is_closed_loop or "stages" in info.load.load_keys:
         return f"Reduce {load_key(recording)}."
-    if not fastest_ns:
+    if latency_s is None:
         return timeout_advice(recording)
 
-    servable_per_s = LOAD_SHARE * NS_PER_S / max(mean(fastest_ns.values()), 1)
+    servable_per_s = LOAD_SHARE / latency_s
     sent_per_s = len(workload_calls(recording)) * NS_PER_S / max(info.end_ns, 1)
     requests_per_s = min(servable_per_s, sent_per_s / 2)
 

@@ -1,7 +1,8 @@
 """Says why the two bounds of a time leave a threshold undecided, and what would decide it.
 
 The upper bound of an outage is a gap between successes (`metrics/gaps.py`). Four things widen it, and a higher rate
-cures only the last two: slow responses, a pause of the load, a rare kind of operation, and too few requests.
+cures only the last two: slow responses, a pause of the load, a rare kind of operation, and too few requests. If no
+rate that the system can carry would do, the limit is finer than clients can measure, and the advice is to move it.
 """
 
 from collections import Counter
@@ -14,6 +15,7 @@ from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.streaks import pause_within
 from chaosctl.analysis.verdict.idle_machine_bounds import slice_of
+from chaosctl.analysis.verdict.overload import LOAD_SHARE, unloaded_latency_s
 from chaosctl.experiment.model import Threshold
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
@@ -22,17 +24,14 @@ from chaosctl.recording.spans import total_length_ns
 from chaosctl.support.text import bounds_in_hundredths
 from chaosctl.support.units import NS_PER_S, round_rate
 
-RATE_HEADROOM = 4
-"""We advise this many times the rate that would just be enough to decide a threshold.
+RATE_HEADROOM = 2
+"""We advise a rate only if it is this many times what would just be enough to decide a threshold.
 
 The bounds of a measured time narrow in proportion to the rate, but only on average, and the value moves within them.
 """
 
-MIN_MARGIN = 0.05
-"""The advice on the rate assumes that a value differs from its threshold by at least this share.
-
-A closer value would need an absurd rate, and values vary by more than this anyway.
-"""
+MAX_ADVISED_RATE = 200
+"""Twice the default rate. Far above this, chaosctl itself may fall behind on real processes."""
 
 
 class WideBounds(NamedTuple):
@@ -53,22 +52,27 @@ def explain_wide_bounds(
     if not measured.value and threshold.metric == "downtime":
         lasted = f"no outage was seen, but one of up to {at_most} s could have gone unnoticed"
 
-    value_s = measured.value or 0
+    other_limit = f"Raise the limit above {at_most} s"
+    if low_s < threshold.allowed[0]:
+        other_limit = f"Choose a limit that is not between {at_least} and {at_most} s"
+
     if threshold.max:
         too_wide = [each for each in _estimates_behind(threshold, measured, recording) if each.gap_s > threshold.max]
-        if explanation := _what_no_rate_cures(too_wide, threshold.max, lasted, demand):
+        if explanation := _what_no_rate_cures(too_wide, threshold.max, lasted, other_limit, demand):
             return explanation
-        if any(_may_hide_outage(each, demand) for each in too_wide):
-            value_s = threshold.max  # The outage may have come close to the limit.
 
-    advice = _rate_advice(threshold, value_s, high_s - low_s, demand)
+    if threshold.max == 0:
+        advice = "No rate can prove a time of 0, so set `max` to the longest that you would accept."
+    elif threshold.min == 0 and threshold.strict and not low_s:
+        advice = "No rate can tell a very short time from 0, so set `min` to the shortest that you expect."
+    elif rate := _deciding_rate(threshold, measured, recording):
+        advice = f"Set workload.rate = {round_rate(rate):g}."
+    else:
+        advice = f"{other_limit}, because a rate that decides this one might overload the system."
     if not measured.bound_f:
         return WideBounds(f"Too few requests to tell: {lasted}.", advice)
     if main_f := _main_kind_that_meets(threshold, measured, metrics, demand):
-        advice = (
-            f'If only "{main_f}" matters, add "for {main_f}" after the limit, which this run would meet. '
-            f"Otherwise the run needs more requests. {advice}"
-        )
+        advice += f' Or, if only "{main_f}" matters, add "for {main_f}" after the limit, which this run would meet.'
     return WideBounds(f'Too few "{measured.bound_f}" requests to tell: {lasted}.', advice)
 
 
@@ -83,7 +87,7 @@ def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: 
 
 
 def _what_no_rate_cures(
-    too_wide: Sequence[OutageEstimate], limit_s: float, lasted: str, demand: Demand
+    too_wide: Sequence[OutageEstimate], limit_s: float, lasted: str, other_limit: str, demand: Demand
 ) -> WideBounds | None:
     """Return an explanation if a pause of the load or a slow response keeps one of these gaps above the limit."""
     for estimate in too_wide:
@@ -104,7 +108,7 @@ def _what_no_rate_cures(
                     f"Slow responses leave this undecided: {lasted}. One took {success.elapsed_ns / NS_PER_S:.2f} s, "
                     "and a client cannot tell whether the system was down or only slow in that time."
                 )
-                advice = "A higher rate will not help. To limit how long clients wait, set a threshold on latency-max."
+                advice = f"{other_limit}, or set it on latency-max instead. A higher rate will not help."
                 return WideBounds(why, advice)
     return None
 
@@ -119,13 +123,6 @@ def _first_success_sent_in(estimate: OutageEstimate, demand: Demand) -> Call | N
     return None
 
 
-def _may_hide_outage(estimate: OutageEstimate, demand: Demand) -> bool:
-    """Return whether a gap proves no outage, although a request was missed or a fault began in it."""
-    start_ns, end_ns = estimate.at_most
-    has_new_fault = any(start_ns <= time_ns < end_ns for time_ns in demand.fault_starts_ns)
-    return not estimate.is_proven and (has_new_fault or bool(estimate.missed))
-
-
 def _main_kind_that_meets(threshold: Threshold, measured: MeasuredValue, metrics: RunMetrics, demand: Demand) -> str:
     """Return the most frequent kind of operation if the threshold would pass for this kind alone, or else ""."""
     [(main_f, _count)] = Counter(call.invoked.f for call in demand.calls).most_common(1)
@@ -138,19 +135,24 @@ def _main_kind_that_meets(threshold: Threshold, measured: MeasuredValue, metrics
     return ""
 
 
-def _rate_advice(threshold: Threshold, value_s: float, width_s: float, demand: Demand) -> str:
-    """Advise the rate at which bounds that are now `width_s` apart would no longer reach the threshold."""
-    if threshold.max == 0:
-        return "No rate can prove a time of 0, so set `max` to the longest that you would accept."
-    limits_s = [limit for limit in (threshold.min, threshold.max) if limit]
-    if not limits_s:
-        return "No rate can tell a very short time from 0, so set `min` to the shortest that you expect."
-    limit_s = min(limits_s, key=lambda limit: abs(limit - value_s))
+def _deciding_rate(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> float | None:
+    """Return the highest rate that the system can carry, if the bounds would then no longer reach the threshold.
+
+    We trust it to carry what it could serve one request at a time, as `overload.py` does.
+    """
+    demand = demand_of(recording)
+    latency_s = unloaded_latency_s(recording)
+    if latency_s is None:
+        return None
+    # The bounds narrow around the value, except for the latency, which stays part of every gap.
+    margin_s = min(abs(limit_s - (measured.value or 0)) for limit_s in threshold.allowed) - latency_s
+    if margin_s <= 0:
+        return None
+
+    # For example, bounds that are 0.2 s apart at 50 operations/s need 100/s to shrink to a margin of 0.1 s.
+    low_s, high_s = measured.bounds
+    intervals = 2.0  # A closed loop has no rate to scale. With one, each bound is off by an interval between requests.
     if demand.has_rate:
-        margin_s = max(abs(limit_s - value_s), MIN_MARGIN * limit_s)
-        # For example, bounds 0.2 s apart at 50 operations/s need 100/s to shrink to a margin of 0.1 s. We advise 400/s.
-        rate = RATE_HEADROOM * width_s / margin_s * len(demand.calls) * NS_PER_S / demand.phases.end_ns
-    else:
-        # Without a rate, clients send nothing while they hang, so the measured value says little. Use only the limit.
-        rate = RATE_HEADROOM / (MIN_MARGIN * limit_s)
-    return f"Set workload.rate = {round_rate(rate):g}."
+        intervals = (high_s - low_s) * len(demand.calls) * NS_PER_S / demand.phases.end_ns
+    rate = min(LOAD_SHARE / latency_s, MAX_ADVISED_RATE)
+    return rate if rate >= RATE_HEADROOM * intervals / margin_s else None

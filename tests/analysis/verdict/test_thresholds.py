@@ -84,15 +84,17 @@ def test_a_part_never_stands_for_the_whole_nor_the_whole_for_a_part(selection):
 @pytest.mark.parametrize(
     ("low", "keys", "is_closed_loop", "advice"),
     [
-        (1, {"max": 2.5}, False, "rate = 16."),  # The bounds are 2 s apart, which is four times the margin.
-        (1, {"min": 0.1, "max": 2.5}, False, "rate = 16."),
-        (1, {"max": 2}, False, "rate = 80."),  # The margin is at least 5 % of the limit.
-        (1, {"max": 2.5}, True, "rate = 32."),  # Four requests in 5 % of the limit.
+        (1, {"max": 2.5}, False, "rate = 200."),
+        (1, {"min": 0.1, "max": 2.5}, False, "rate = 200."),
+        (1, {"max": 2.5}, True, "rate = 200."),
+        (1, {"max": 2.01}, False, "Raise the limit above 3.00 s"),  # A margin of 10 ms needs 200 requests a second.
+        (1, {"max": 2}, True, "Raise the limit above 3.00 s"),
+        (1, {"min": 2}, False, "not between 1.00 and 3.00 s"),
         (0, {"max": 0}, False, "set `max`"),
         (0, {"min": 0, "strict": True}, False, "set `min`"),
     ],
 )
-def test_the_advised_rate_narrows_the_bounds_to_a_quarter_of_the_margin(low, keys, is_closed_loop, advice):
+def test_a_rate_is_advised_only_if_the_system_can_carry_one_that_decides(low, keys, is_closed_loop, advice):
     one_per_second = RecordingBuilder(is_closed_loop=is_closed_loop).calls(10)
     result = judged(between(low, 3), run=one_per_second, **keys)
     assert f"between {low}.00 and 3.00 s" in result.why_without_advice
