@@ -45,7 +45,7 @@ def listed_outages(recording: Recording) -> list[ListedOutage]:
     phases = demand_of(recording).phases
     listed: list[ListedOutage] = []
     for outage in notable_outages(outages.of_system):
-        cut_off = outages.cut_off_homes_at(outage.start_ns)
+        cut_off = outages.isolated.homes_at(outage.start_ns)
         listed.append(ListedOutage(outage, outages.homes - cut_off if cut_off else ()))
 
     told: set[int] = set()  # The unserved operations that some line covers.
