@@ -11,6 +11,7 @@ from tests.analysis.metrics.known_outages import (
     Outage,
     Request,
     command,
+    delay,
     record,
 )
 from tests.analysis.metrics.run_builder import MS
@@ -245,6 +246,12 @@ def test_a_rare_kind_may_be_down_unless_a_dead_follower_explains_its_failure(ask
     run = record(drawn("") + rare, leader_event="became_leader").fault(1000, 3000, targets=["n2"])
     run.event(100, leader, "became_leader", term=1)
     assert Measured("downtime", run).verdict(max=1) == verdict
+
+
+@pytest.mark.parametrize(("others", "verdict"), [([], "pass"), ([Fault(1900, 2200, "pause")], "unknown")])
+def test_a_rare_kind_that_was_only_delayed_is_not_suspected(others, verdict):
+    rare = [Request(500, 2, "cas"), Request(2000, 200, "cas"), Request(3500, 2, "cas")]
+    assert Measured("downtime", record(drawn("") + rare, [delay(1800, 2500, 100), *others])).verdict(max=1) == verdict
 
 
 def test_a_streak_at_a_dead_follower_neither_proves_nor_excludes_an_outage_of_its_kind():
