@@ -10,6 +10,7 @@ g, h and i for one consumer, in this order, and the consumer processed only h. T
 
 from collections import defaultdict
 from collections.abc import Container
+from itertools import takewhile
 from typing import NamedTuple
 
 import msgspec
@@ -25,6 +26,7 @@ from chaosctl.recording.event_types.transactions import (
     MessageDone,
     MessageEvent,
     MessageStored,
+    PartlyCommitted,
     Redelivered,
     StepRefused,
 )
@@ -56,6 +58,39 @@ class AcknowledgedMessage(msgspec.Struct, frozen=True):
     def finished_ns(self) -> int | None:
         """When its delivery stopped being due, because it was processed or withdrawn; None if it is still due."""
         return self.withdrawn_ns if self.processed_ns is None else self.processed_ns
+
+
+class FirstDelivery(NamedTuple):
+    """A message that a consumer has processed."""
+
+    producer: str
+    consumer: str
+    position: int
+    """Grows in the order in which the producer committed its messages."""
+    produced_ns: int
+
+
+def first_deliveries(recording: Recording) -> list[FirstDelivery]:
+    """Return each processed message once for each consumer, in the order in which it was first processed.
+
+    A producer commits a message together with its own change: it stores the message in its outbox, or commits the
+    local transaction of a half message. The steps of an order pass from one outbox to the next under the same ID, so
+    a consumer got its message from the last node that produced this ID before the consumer itself did.
+    """
+    productions: defaultdict[str, dict[str, tuple[int, int]]] = defaultdict(dict)  # By message and producer.
+    events: list[MessageStored | PartlyCommitted] = events_of(recording, MessageStored, PartlyCommitted)
+    for position, event in enumerate(events):
+        if event.role != "broker":
+            message = event.message if isinstance(event, MessageStored) else event.gid
+            productions[message].setdefault(event.node, (position, event.time))
+
+    deliveries: dict[_MessageAtNode, FirstDelivery] = {}
+    for name, consumer in _processing_times(recording):
+        message = name.partition("/again")[0]  # Reconciliation sends "c1-7" again as "c1-7/again1".
+        if producers := list(takewhile(consumer.__ne__, productions[message])):
+            delivery = FirstDelivery(producers[-1], consumer, *productions[message][producers[-1]])
+            deliveries.setdefault(_MessageAtNode(message, consumer), delivery)
+    return list(deliveries.values())
 
 
 @cached_per_recording

@@ -19,7 +19,7 @@ from collections import Counter, defaultdict
 from itertools import chain
 from typing import ClassVar, NamedTuple
 
-from chaosctl.analysis.facts.deliveries import dead_letters, final_message_states
+from chaosctl.analysis.facts.deliveries import dead_letters, final_message_states, first_deliveries
 from chaosctl.analysis.facts.phases import AFTER, BEFORE, FAULTS
 from chaosctl.analysis.facts.transactions import branches_of
 from chaosctl.analysis.metrics.metric import (
@@ -28,8 +28,10 @@ from chaosctl.analysis.metrics.metric import (
     Direction,
     Interval,
     Observed,
+    RatioSample,
     counts_by_phase,
     longest_duration,
+    ratios_by_phase,
 )
 from chaosctl.analysis.metrics.needs import AnyOf
 from chaosctl.recording.event_types.transactions import (
@@ -166,6 +168,33 @@ class DeduplicatedMessages:
         # Every delivery is a sample: the duplicates, the first prepare of a transaction, and each stored message.
         deliveries = observed.events("absorbed", "commit_ignored", "prepared", "message_stored")
         return counts_by_phase(observed, times_ns, samples=len(deliveries))
+
+
+class ReorderedMessages:
+    """Fraction of messages that their consumer processed after a later message of the same producer.
+
+    If a producer commits the messages 1, 2, 3 and 4, and their consumer processes 3, 1, 2 and 4, then 1 and 2 were
+    overtaken, and the value is 50 %. This is the reordered packet ratio of RFC 4737.
+
+    Only the first delivery of a message counts, and it counts in the phase in which the producer committed it.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[Direction] = "lower"
+    dimensions: ClassVar[tuple[Dimension, ...]] = ("phase",)
+    needs = (AnyOf(events=("message_stored",)),)
+
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
+        """Return a share per phase; nothing if no consumer got two messages of one producer, as there was no order."""
+        if not observed.events("message_stored"):
+            return []
+        newest: dict[tuple[str, str], int] = {}  # By producer and consumer: the highest position so far.
+        samples = []
+        for delivery in first_deliveries(observed.recording):
+            pair = delivery.producer, delivery.consumer
+            newest[pair] = max(newest.get(pair, 0), delivery.position)
+            samples.append(RatioSample(delivery.produced_ns, is_hit=delivery.position < newest[pair]))
+        return ratios_by_phase(observed, samples) if len(samples) > len(newest) else []
 
 
 class DeadLetters:

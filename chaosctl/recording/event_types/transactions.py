@@ -83,6 +83,10 @@ class Committed(TransactionEvent):
     """A participant applied its branch."""
 
 
+class PartlyCommitted(TransactionEvent):
+    """A participant applied its branch, and that of another participant is still to come."""
+
+
 class Aborted(TransactionEvent):
     """A participant rolled its branch back."""
 

@@ -4,6 +4,9 @@ The transfer g commits in steps, and `g/back` compensates it. An audit reads bal
 a part of g, and also dirty if that part is compensated later. Times are in ms.
 """
 
+from collections import defaultdict
+from itertools import repeat
+
 import pytest
 
 from tests.analysis.metrics.run_builder import RunBuilder
@@ -53,9 +56,64 @@ def test_redeliveries_duplicates_and_dead_letters_are_counted():
     assert [run.value(name) for name in names] == [2, 1, 1]
 
 
-@pytest.mark.parametrize("name", ["redeliveries", "dead-letters"])
+@pytest.mark.parametrize("name", ["redeliveries", "reordered-messages", "dead-letters"])
 def test_message_metrics_need_messages(name):
     assert run_with_commits(TWO_STEPS).value(name) is None
+
+
+# The order of messages.
+
+
+@pytest.mark.parametrize(
+    ("processed", "share"),
+    [
+        ("n2:a n2:b n2:c n2:d", 0),
+        ("n2:c n2:a n2:b n2:d", 2 / 4),
+        ("n2:b n2:c n2:d n2:a", 1 / 4),
+        pytest.param("n2:a n2:b n2:a", 0, id="a duplicate"),
+        pytest.param("n2:b n2:a/again1", 1 / 2, id="sent again by reconciliation"),
+        pytest.param("n2:c n2:d n3:a n3:b", 0, id="two consumers"),
+        pytest.param("n2:b n3:a", None, id="no order to keep"),
+    ],
+)
+def test_a_message_is_reordered_if_its_consumer_got_a_later_one_first(processed, share):
+    run = RunBuilder()
+    for at_ms, gid in enumerate("abcd"):
+        run.event(at_ms, "n1", "message_stored", message=gid).event(at_ms, "n1", "committed", gid=gid)
+    for at_ms, step in enumerate(processed.split(), 100):
+        consumer, gid = step.split(":")
+        run.event(at_ms, consumer, "committed", gid=gid)
+    assert run.value("reordered-messages") == share
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("pattern", ["outbox", "transactional-message"])
+@pytest.mark.parametrize(("workload", "options"), [("bank", ""), ("order", "items = 4, units = 60, customers = 12")])
+def test_reordered_messages_can_be_recounted_from_the_commits(simulate, pattern, workload, options):
+    run = simulate(f"""
+        duration = "2s"
+        seed = 1
+        system = {{ pattern = "{pattern}", nodes = 4, options = {{ {options} }} }}
+        workload = {{ kind = "{workload}", rate = 40 }}
+        network.loss = 0.1
+    """)
+    commits_by_gid = defaultdict(list)
+    for position, row in enumerate(run.finished.recording.events):
+        if row.event in ("committed", "refused"):
+            commits_by_gid[row.fields["gid"]].append((row.node, position))
+    messages = []
+    for commits in commits_by_gid.values():
+        # An outbox passes an order from node to node, and a broker sends each consumer its part.
+        sources = commits if pattern == "outbox" else repeat(commits[0])
+        for (producer, sent), (consumer, received) in zip(sources, commits[1:], strict=False):
+            messages.append(((producer, consumer), sent, received))
+
+    overtaken = sum(
+        any(other[0] == pair and other[1] > sent and other[2] < received for other in messages)
+        for pair, sent, received in messages
+    )
+    assert overtaken > 0
+    assert run.metric("reordered-messages") == overtaken / len(messages)
 
 
 # Aborts.

@@ -139,6 +139,7 @@ OUTBOX = Pattern(
     cost_metrics={
         "convergence-time": "with a transfer partially committed",
         "fractured-reads": "of reads saw a partial transfer",
+        "reordered-messages": "of messages were overtaken by a later one",
     },
     vulnerable_step=VulnerableStep(
         event="message_stored", metric="convergence-time", coordinator="broker", left_by=("send",)
