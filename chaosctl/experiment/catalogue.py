@@ -5,7 +5,7 @@ round. So the caller of `load` passes in a `Catalogue`. It lists all valid names
 That keeps `chaosctl validate` quick: it imports only what a file uses.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Protocol
@@ -17,8 +17,8 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.support.user_code import UserCode
 
 
-class MetricNeed(Protocol):
-    """What an experiment must have so that its runs can show a metric."""
+class FileNeed(Protocol):
+    """What an experiment must have so that its runs can show a metric, or decide a check."""
 
     def why_unmet(self, scope: Any) -> str | None:
         """Return what the experiment of a `Scope` lacks, as a clause, or None if it lacks nothing."""
@@ -58,12 +58,14 @@ class Catalogue:
     """The further checks that are offered for one pattern."""
     load_check: Callable[[str], object]
     """Called only to find the errors in a user's file, so the type of the result does not matter."""
+    check_needs: Callable[[str, str, Pattern | None], Iterable[FileNeed]]
+    """Given a check, a workload and a pattern, returns what an experiment must have so that the check can apply."""
 
     dimensions_by_metric: Callable[[], Mapping[str, tuple[str, ...]]]
     """Returns for each metric the keys by which a threshold can narrow it down, such as "phase" and "side"."""
     metric_unit: Callable[[str], str]
     """Returns the unit of a metric, such as "ms" or "share"."""
-    metric_needs: Callable[[str], tuple[MetricNeed, ...]]
+    metric_needs: Callable[[str], tuple[FileNeed, ...]]
     """Returns what an experiment must have to show a metric."""
     metric_types: Callable[[str], tuple[str, ...]]
     """Returns the values that the `type` of a threshold may have for a metric."""

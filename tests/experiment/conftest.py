@@ -154,6 +154,7 @@ UNIT_BY_METRIC = {"availability": "share", "downtime": "s", "leader-changes": "e
 def catalogue() -> Catalogue:
     return Catalogue(
         load_check=lambda _name: object,
+        check_needs=lambda *_: (),
         subjects={name: kind.keys for name, kind in SUBJECTS.items()},
         load_scope=load_scope,
         patterns=tuple(PATTERNS),

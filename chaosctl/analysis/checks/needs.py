@@ -4,15 +4,22 @@
 
 All needs of a check must be met. Of several names in one need, any one is enough. An unmet need makes the result
 unknown, with the advice to run longer if that may help, and otherwise to remove the check.
+
+Some needs also have `why_unmet`, as those of metrics do. It tells from the experiment file that no run can meet the
+need, so a file that names such a check is an error.
 """
 
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from chaosctl.analysis.facts.named_leaders import named_leaders
 from chaosctl.analysis.verdict.advice import not_applicable, too_few_operations, unmatched_responses_clause
 from chaosctl.analysis.verdict.result import CheckResult, untested
 from chaosctl.recording.events import was_emitted
 from chaosctl.recording.recording import Recording
+from chaosctl.support.user_code import is_user_file
+
+if TYPE_CHECKING:
+    from chaosctl.experiment.validation.scope import Scope
 
 
 class Need(Protocol):
@@ -34,18 +41,41 @@ class Sent:
         wanted = " or ".join(self.operations) or "operations"
         return too_few_operations(recording, f"Clients sent no {wanted}.")
 
+    def why_unmet(self, scope: "Scope") -> str | None:
+        if scope.operations == ():
+            return "there are no clients"
+        if not self.operations or scope.operations is None or set(self.operations).intersection(scope.operations):
+            return None
+        return f'the workload "{scope.workload}" has no operation {_quoted(self.operations)}'
 
-class Succeeded:
+
+class Succeeded(Sent):
     """One of these operations succeeded."""
 
     def __init__(self, operation: str, *others: str) -> None:
-        self.operations = (operation, *others)
+        super().__init__(operation, *others)
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if any(row.type == "ok" and row.f in self.operations for row in recording.operations):
             return None
         why = f"No {' or '.join(self.operations)} succeeded{unmatched_responses_clause(recording)}."
         return too_few_operations(recording, why)
+
+
+class OfWorkload:
+    """The operations have the meaning that they have in one of these workloads: `add` may add to a set or to a sum."""
+
+    def __init__(self, *workloads: str) -> None:
+        self.workloads = workloads
+
+    def unmet_in(self, recording: Recording) -> None:  # noqa: ARG002 - an imported history has no workload.
+        return None
+
+    def why_unmet(self, scope: "Scope") -> str | None:
+        has_own_operations = scope.workload == "application" or is_user_file(scope.workload or "")
+        if has_own_operations or scope.workload in self.workloads:
+            return None
+        return f'it is for the workload {_quoted(self.workloads)}, and not "{scope.workload}"'
 
 
 class Reported:
@@ -57,10 +87,14 @@ class Reported:
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         if was_emitted(recording, *self.events):
             return None
-        quoted = " or ".join(f'"{name}"' for name in self.events)
         # A pattern reports more events in a longer run. Any other system may not know the event at all.
         untested_with_advice = too_few_operations if recording.info.subject_kind == "pattern" else not_applicable
-        return untested_with_advice(recording, f"No node reported the event {quoted}.")
+        return untested_with_advice(recording, f"No node reported the event {_quoted(self.events)}.")
+
+    def why_unmet(self, scope: "Scope") -> str | None:
+        if scope.pattern is None or any(map(scope.can_report, self.events)):  # A program's events show only in a run.
+            return None
+        return f"{scope.pattern.name} has no event {_quoted(self.events)}"
 
 
 class Reportable(Reported):
@@ -73,6 +107,9 @@ class Reportable(Reported):
 
     def unmet_in(self, recording: Recording) -> CheckResult | None:
         return None if recording.info.subject_kind == "pattern" else super().unmet_in(recording)
+
+    def why_unmet(self, scope: "Scope") -> None:  # noqa: ARG002 - every pattern meets it.
+        return None
 
 
 class MessageLog:
@@ -113,6 +150,9 @@ class NamedLeaders:
         why = "No follower's response to `leader` names the leader."
         return not_applicable(recording, why)
 
+    def why_unmet(self, scope: "Scope") -> str | None:
+        return Reported("leader_seen").why_unmet(scope)
+
 
 class CompleteRun:
     """The run was not interrupted or truncated. A check that fails because something is absent needs this."""
@@ -121,3 +161,7 @@ class CompleteRun:
         if recording.complete:
             return None
         return untested("The recording is incomplete, so this check has no result.")
+
+
+def _quoted(names: tuple[str, ...]) -> str:
+    return " or ".join(f'"{name}"' for name in names)

@@ -101,14 +101,8 @@ def _selection_errors(scope: Scope, threshold: Threshold) -> dict[str, str]:
 
 
 def _metric_error(scope: Scope, metric: str) -> str | None:
-    # What a pattern reports is known from its name alone. For other subjects, any key of [system] may matter.
-    is_subject_known = scope.pattern is not None or not scope.diagnostics.has_error_at("system")
-    if scope.workload is None or not is_subject_known or scope.diagnostics.has_error_at("workload"):
-        return None
-    for need in scope.catalogue.metric_needs(metric):
-        if reason := need.why_unmet(scope):
-            return f"{metric} cannot be measured: {reason}."
-    return None
+    reason = scope.why_unmet(scope.catalogue.metric_needs(metric))
+    return f"{metric} cannot be measured: {reason}." if reason else None
 
 
 def _phase_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str | None:

@@ -92,7 +92,7 @@ class SessionGuarantee:
     """Base class of the four checks."""
 
     timing = Timing.GLOBAL_ORDER
-    needs = (Sent(), CompleteRun())
+    needs = (Sent(*WRITES), CompleteRun())
     guarantee_text: ClassVar[str]
     damage_text: ClassVar[str]
     """What is wrong with the reads that violate it. Their count is a lower bound, as not all versions have an order."""
