@@ -20,12 +20,12 @@ CONFLICT = """duration = "300ms"
 system.pattern = "eventual"
 faults = [{ kind = "partition", groups = [["n1"], ["rest"]] }]
 workload.script = [
-    { at = "50ms", node = "n1", f = "write", value = [0, 1] },
-    { at = "100ms", node = "n2", f = "write", value = [0, 2] },
-    { at = "150ms", node = "n1", f = "read", value = 0 },
+    { at = "50ms", node = "n2", f = "write", value = [0, 1] },
+    { at = "100ms", node = "n1", f = "write", value = [0, 2] },
+    { at = "150ms", node = "n2", f = "read", value = 0 },
 ]
 """
-"""Both sides of a partition write one key, so a read is stale and a write is lost. Every seed keeps this partition."""
+"""Both sides of a partition write one key. A read is stale, and the older write wins. Every seed keeps the fault."""
 
 OUTAGE = """duration = "600ms"
 grace = "200ms"

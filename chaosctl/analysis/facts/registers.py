@@ -4,10 +4,11 @@ A store such as Dynamo may answer a read with several concurrent values, called 
 """
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Any
 
 from chaosctl.recording.calls import calls_of
-from chaosctl.recording.event_types.storage import LogTruncated, Replaced, Sequenced
+from chaosctl.recording.event_types.storage import LogTruncated, Replaced, Sequenced, Superseded
 from chaosctl.recording.events import events_of, json_key
 from chaosctl.recording.recording import Recording
 
@@ -31,19 +32,26 @@ def final_values(recording: Recording) -> dict[str, set[CanonicalJson]]:
     return values
 
 
-def with_ancestors(values_by_key: dict[str, set[CanonicalJson]], replacements: list[Replaced]) -> set[KeyValue]:
+def with_ancestors(
+    values_by_key: dict[str, set[CanonicalJson]], replacements: Iterable[Replaced | Superseded]
+) -> set[KeyValue]:
     """Return these values, and all that they replaced, directly or not.
 
     If c replaced b, and b replaced a, then c gives all three. For `final_values`, these are the writes that survived.
     """
-    parents = {(str(event.key), json_key(event.value)): event.values for event in replacements}
+    parents: defaultdict[KeyValue, list[Any]] = defaultdict(list)
+    for event in replacements:
+        if isinstance(event, Replaced):
+            parents[str(event.key), json_key(event.value)] += event.values
+        else:
+            parents[str(event.key), json_key(event.winner)].append(event.value)
     found: set[KeyValue] = set()
     to_visit = [(key, value) for key, values in values_by_key.items() for value in values]
     while to_visit:
         key, value = to_visit.pop()
         if (key, value) not in found:
             found.add((key, value))
-            to_visit += [(key, json_key(parent)) for parent in parents.get((key, value), ())]
+            to_visit += [(key, json_key(parent)) for parent in parents[key, value]]
     return found
 
 

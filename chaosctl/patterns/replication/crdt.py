@@ -32,7 +32,7 @@ class Stamp(NamedTuple):
 
 
 class Latest(msgspec.Struct, frozen=True, tag=True):
-    """A register in which the last writer wins: of two concurrent writes, one is lost.
+    """A register in which the last writer wins: of two concurrent writes, only one is kept.
 
     Lamport clocks decide who is last (L. Lamport, 1978), or the clocks of the nodes.
     """

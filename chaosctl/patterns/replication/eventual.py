@@ -187,6 +187,14 @@ class Replaced(Event):
     values: list[Any]
 
 
+class Superseded(Event):
+    """Last-writer-wins has compared two values of a key, and dropped `value` for `winner`."""
+
+    key: str
+    value: Any
+    winner: Any
+
+
 class Stored(Event):
     """A replica has this version of a key. A client that reads it gets `value`."""
 
@@ -243,6 +251,13 @@ round with the same number.
 def full_key(client_key: int | str) -> str:
     """Return a key as it is on disk and in all messages between nodes: `key/7` for a client's key 7."""
     return f"key/{client_key}"
+
+
+def report_loser(role: Role, key: str, merged: State, *states: State | None) -> None:
+    """Report the value of a register that a merge has dropped, so that chaosctl can tell whether an older one won."""
+    for state in states:
+        if isinstance(state, Latest) and state != merged:
+            role.emit(Superseded(key=key.removeprefix("key/"), value=state.value, winner=merged.read()))
 
 
 class Replica(Role["EventualOptions"]):
@@ -458,6 +473,8 @@ class Replica(Role["EventualOptions"]):
     async def merge_in(self, states: dict[str, State]) -> None:
         """Merge states into the copies here, and return when they are on disk."""
         newer = {key: self.merge(self.copies.get(key), state) for key, state in states.items()}
+        for key, state in states.items():
+            report_loser(self, key, newer[key], self.copies.get(key), state)
         changed = [key for key, state in newer.items() if state != self.copies.get(key)]
         for key in changed:
             self.copies[key] = newer[key]
@@ -546,6 +563,7 @@ class Handoff(Role["EventualOptions"]):
         name = f"hint/{hint.replica}/{hint.key}"
         before = self.hints[name].state if name in self.hints else None
         self.hints[name] = MissedUpdate(hint.replica, hint.key, merge_states(before, hint.state) or hint.state)
+        report_loser(self, hint.key, self.hints[name].state, before, hint.state)
         self.store.put(name, self.hints[name])
         await self.store.sync("hint")
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
@@ -587,11 +605,13 @@ class EventualOptions(Options, frozen=True):
     }
 
     conflict: Literal["last-writer-wins", "siblings"] = "last-writer-wins"
-    """Of concurrent writes, "last-writer-wins" keeps the newest. "siblings" keeps all until the next write. Sets and
-    counters always merge.
+    """Of concurrent writes, "last-writer-wins" keeps the one with the highest timestamp. "siblings" keeps all
+    until the next write. Sets and counters always merge.
     """
     timestamps: Literal["lamport", "wall"] = "lamport"
-    """What makes a write newer: "lamport" clocks, or the "wall" clocks of the nodes."""
+    """"lamport" clocks count the writes that a node has seen, so after a partition an older write can win. With the
+    "wall" clocks of the nodes, that happens only if they differ.
+    """
     n: Annotated[int, Meta(ge=0)] = 0
     """Replicas of each key. 0 means all nodes."""
     r: Annotated[int, Meta(ge=1)] = 1
@@ -620,7 +640,9 @@ class EventualOptions(Options, frozen=True):
         """Return why a register loses writes, unless it keeps siblings."""
         if self.conflict == "siblings":
             return ""
-        return "Last-writer-wins keeps only one of the writes that conflict."
+        if self.timestamps == "wall":
+            return "Last-writer-wins keeps an older write if the clock of its node is ahead."
+        return "Last-writer-wins keeps an older write if its Lamport clock is higher."
 
 
 EVENTUAL = Pattern(

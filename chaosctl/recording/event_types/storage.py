@@ -38,6 +38,16 @@ class Replaced(RecordedEvent):
     values: list[Any]
 
 
+class Superseded(RecordedEvent):
+    """A node compared two values of a key, and dropped `value` for `winner`, as last-writer-wins does."""
+
+    marker = "winner"
+
+    key: int | str
+    value: Any
+    winner: Any
+
+
 class HandedBack(RecordedEvent):
     """A node had kept a write for the unreachable replica `home`, and has now delivered it (hinted handoff)."""
 

@@ -24,3 +24,7 @@ class Store(RunBuilder):
     def report_replacement(self, at_ms, value, *, seen):
         """Report that `value` replaced the values that its writer had seen."""
         return self.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=seen)
+
+    def report_conflict(self, at_ms, value, *, winner):
+        """Report that a replica dropped `value` for `winner`."""
+        return self.event(at_ms, "n1", "superseded", role="replica", key=0, value=value, winner=winner)

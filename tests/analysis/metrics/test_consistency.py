@@ -3,11 +3,16 @@
 Siblings are concurrent values that one read returns together. Times are in ms.
 """
 
+from random import Random
+
 import pytest
 
+from chaosctl.experiment.values import toml_text
 from tests.analysis.metrics.run_builder import FINAL_READ_MS, RunBuilder
 from tests.analysis.metrics.stores import Store
 from tests.analysis.metrics.values import AtLeast, claim, claim_of, claims_by_phase
+
+WALL_CLOCKS = 'duration = "2s"\nsystem.pattern = "eventual"\nsystem.options.timestamps = "wall"\n'
 
 
 @pytest.mark.thorough
@@ -32,23 +37,36 @@ def test_siblings_are_counted_in_one_answer():
     assert Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}).value("siblings") == 2
 
 
-@pytest.mark.parametrize(
-    ("reads", "lost"),
-    [
-        pytest.param([], 0, id="a linearizable store could have overwritten both"),
-        pytest.param([(55, 4), (90, 3)], 0, id="reads fit that order"),
-        pytest.param([(90, 4)], 2, id="a read returns the losing side after the winning write"),
-        pytest.param([(55, 1)], 2, id="a read misses the losing side"),
-    ],
-)
-def test_writes_that_lose_a_conflict_are_lost_if_a_client_can_tell(reads, lost):
-    """One node writes 2 and then 4. Another has seen only 1 when it writes 3, which wins."""
-    store = Store().write(0, 1).write(20, 2).write(40, 4).write(70, 3).read(FINAL_READ_MS, 3, final=True)
-    for at_ms, value, seen in [(0, 1, None), (20, 2, 1), (40, 4, 2), (70, 3, 1)]:
-        store.report_replacement(at_ms, value, seen=[seen])
-    for at_ms, value in reads:
-        store.read(at_ms, value)
+def two_sides(winner_ms: int) -> Store:
+    """One side writes 2 and then 4. The other has seen only 1 when it writes 3, and overwrites that with 5 later."""
+    store = Store()
+    for at_ms, value, seen in sorted([(0, 1, None), (40, 2, 1), (80, 4, 2), (winner_ms, 3, 1), (300, 5, 3)]):
+        store.write(at_ms, value).report_replacement(at_ms, value, seen=[seen])
+    return store.read(FINAL_READ_MS, 5, final=True)
+
+
+@pytest.mark.parametrize("has_stale_read", [False, True])
+@pytest.mark.parametrize(("winner_ms", "lost"), [(20, 2), (60, 1), (85, 0), (100, 0)])
+def test_the_loser_of_a_conflict_is_lost_if_the_winner_is_older(winner_ms, lost, has_stale_read):
+    store = two_sides(winner_ms).report_conflict(200, 4, winner=3)
+    if has_stale_read:
+        store.read(150, 1)
     assert store.value("lost-writes") == lost
+
+
+def test_a_write_that_no_other_has_replaced_is_lost():
+    assert two_sides(winner_ms=100).read(150, 1).value("lost-writes") == 2
+
+
+def test_a_later_write_does_not_hide_an_erased_one():
+    store = two_sides(winner_ms=100).event(150, "n1", "killed", "runner")
+    assert store.event(200, "n1", "started", "runner", wiped=True).value("lost-writes") == 2
+
+
+def test_a_slow_write_does_not_hide_that_an_older_one_has_won():
+    store = Store().write(0, 2, took_ms=100).write(20, 1).write(40, 3).write(300, 4)
+    store.report_conflict(90, 3, winner=2).report_conflict(200, 2, winner=1).report_replacement(300, 4, seen=[1])
+    assert store.read(FINAL_READ_MS, 4, final=True).value("lost-writes") == 1
 
 
 def test_siblings_lose_nothing():
@@ -71,7 +89,7 @@ def test_history_order_breaks_ties_in_time():
 
 def test_unrelated_events_with_the_same_names_are_ignored():
     store = Store().fault(100, 200, kind="partition").write(0, 1).read(FINAL_READ_MS, 1, final=True)
-    for name in ("discarded", "stored", "replaced"):
+    for name in ("discarded", "stored", "replaced", "superseded"):
         store.event(150, "n1", name, role="theirs", values=3)
     assert store.value("convergence-time") is None
     assert store.value("lost-writes") == 0
@@ -79,38 +97,38 @@ def test_unrelated_events_with_the_same_names_are_ignored():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("keys", [1, 3])
-def test_lost_writes_can_be_recomputed_from_the_reference(simulate, keys):
-    """This follows the words of docs/reference/metrics.md, on the raw rows."""
-    run = simulate("cap/eventual", overrides=[f"workload.options.keys={keys}"]).finished
-    began, writes, reads = {}, {}, []
-    for row in run.recording.operations:
-        if row.type == "invoke":
-            began[row.process] = row.index
-        elif row.type == "ok" and row.f == "write":
-            writes[tuple(row.value)] = (began[row.process], row)
-        elif row.type == "ok" and row.f == "read":
-            reads.append((began[row.process], row))
+@pytest.mark.rows(ci=4)
+@pytest.mark.parametrize("seed", range(12))
+def test_skewed_clocks_lose_exactly_the_writes_that_an_earlier_timestamp_outranks(simulate, seed):
+    """No client reads, and a last write hides every loss from the final reads."""
+    random = Random(seed)
+    offsets_ms = {"n1": 0, "n2": random.choice([-330, 250]), "n3": random.choice([-170, 410])}
+    writes = [(at_ms, random.choice(list(offsets_ms))) for at_ms in range(100, 1100, 100)] + [(1900, "n1")]
+    faults = [
+        {"kind": "clock", "target": node, "offset": f"{offsets_ms[node]}ms", "at": "10ms"} for node in ("n2", "n3")
+    ]
+    script = [{"at": f"{at_ms}ms", "node": node, "f": "write", "value": [0, at_ms]} for at_ms, node in writes]
+    run = simulate(f"{WALL_CLOCKS}faults = {toml_text(faults)}\nworkload.script = {toml_text(script)}", seed)
 
-    in_stale_reads = set()
-    for read_index, read in reads:
-        returned = tuple(read.value)
-        returned_index = writes[returned][1].index if returned in writes else -1
-        for write, (write_index, ack) in writes.items():
-            if write[0] == returned[0] and returned_index < write_index and ack.index < read_index:
-                in_stale_reads |= {write, returned}
+    stamps = [at_ms + offsets_ms[node] for at_ms, node in writes]
+    outranked = sum(stamp < max(stamps[: number + 1]) for number, stamp in enumerate(stamps))
+    assert run.metric("lost-writes") == outranked
+    assert ("durability" in run.violated) == (outranked > 0)
 
-    heirs = {write: {write} for write in writes}
-    for event in reversed([event.fields for event in run.recording.events if event.event == "replaced"]):
-        for value in filter(lambda value: value is not None, event["values"]):
-            heirs[event["key"], value] |= heirs[event["key"], event["value"]]
-    final = {tuple(read.value) for _, read in reads if read.final}
-    lost = [ack for write, (_, ack) in writes.items() if heirs[write] & in_stale_reads and not heirs[write] & final]
 
-    assert run.metrics.value("lost-writes") == len(lost)
-    # The smaller side has 2 of 5 nodes for 1.5 s. One side loses most of its writes, and none before the partition.
-    assert len(lost) > 10
-    assert min(ack.time for ack in lost) > 1e9
+@pytest.mark.thorough
+@pytest.mark.rows(ci=2)
+@pytest.mark.parametrize("latency", ["1ms", "30ms"])
+@pytest.mark.parametrize("replicas", ["n=3", "n=2", "n=2 ask=quorum"])
+def test_exact_clocks_give_stale_reads_but_lose_no_write(simulate, replicas, latency):
+    text = f"""{WALL_CLOCKS}
+        workload = {{ rate = 80, options = {{ keys = 2 }} }}
+        network.latency = {{ distribution = "exponential", mean = "{latency}" }}
+        faults = [{{ kind = "partition", shape = "isolate", target = "n1", at = "500ms", duration = "1s" }}]
+    """
+    run = simulate(text, seed=1, overrides=[f"system.options.{option}" for option in replicas.split()])
+    assert (run.verdict, run.metric("lost-writes")) == ("pass", 0)
+    assert run.metric("stale-reads") > 0
 
 
 @pytest.mark.thorough

@@ -19,6 +19,14 @@ def test_eventual_store_is_available_but_stale(simulate):
 
 
 @pytest.mark.thorough
+def test_eventual_store_with_exact_clocks_is_as_stale_but_loses_nothing(simulate):
+    run = simulate("cap/eventual", overrides=["system.options.timestamps=wall"])
+    assert run.violated == {"linearizable"}
+    assert run.metric("stale-reads", phase="faults") > 0.2
+    assert run.metric("lost-writes") == 0
+
+
+@pytest.mark.thorough
 def test_quorum_store_is_consistent_and_serves_the_majority(simulate):
     run = simulate("cap/quorum-register")
     assert run.verdict == "pass"

@@ -81,7 +81,10 @@ def _words_of(row):
 def test_a_loss_by_design_is_no_regression_test():
     text = """
     duration = "500ms"
-    workload = { rate = 100, options = { keys = 1, canaries = 0 } }
+    workload.script = [  # Their Lamport clocks are equal, so the higher node wins with the older write.
+        { at = "150ms", node = "n2", f = "write", value = [0, 1] },
+        { at = "200ms", node = "n1", f = "write", value = [0, 2] },
+    ]
     system = { pattern = "eventual", options = { r = 1, w = 1 } }
     faults = [{ kind = "partition", groups = [["n1"], ["rest"]], at = "100ms", duration = "200ms" }]
     """

@@ -1,12 +1,15 @@
 """The lost writes of a key-value store that only the events of its nodes reveal.
 
 If a store loses 1 and a client then writes 2, all later reads are correct. But some nodes report which values each
-write has replaced, and others which writes they have discarded from their log.
+write has replaced and which of two values they kept, and others which writes they have discarded from their log.
 """
 
 from collections import defaultdict
 from collections.abc import Container, Hashable, Iterator
+from operator import attrgetter
+from typing import NamedTuple
 
+from chaosctl.analysis.facts.node_lifetimes import nodes_with_disk_loss
 from chaosctl.analysis.facts.registers import (
     CanonicalJson,
     KeyValue,
@@ -18,13 +21,14 @@ from chaosctl.analysis.facts.visibility.accesses import (
     Read,
     Visibility,
     Write,
+    acknowledged_between,
     acknowledged_by_key,
     count_acknowledged_before,
     hashable,
     hashable_set,
     missed_by_final_reads,
 )
-from chaosctl.recording.event_types.storage import Discarded, Replaced
+from chaosctl.recording.event_types.storage import Discarded, Replaced, Superseded
 from chaosctl.recording.events import events_of, json_key
 from chaosctl.recording.recording import Recording
 from chaosctl.support.units import END_OF_TIME
@@ -34,7 +38,7 @@ def with_reported_losses(recording: Recording, seen_by_clients: Visibility) -> V
     """Refine what clients saw with what the nodes report. This may change `unmerged` and `oldest_hidden` of reads."""
     values_at_end = final_values(recording)
     if replacements := events_of(recording, Replaced):
-        return _with_replacements(seen_by_clients, replacements, values_at_end)
+        return _with_replacements(recording, seen_by_clients, replacements, values_at_end)
     return _with_discards(seen_by_clients, discarded_writes(recording), values_at_end)
 
 
@@ -45,22 +49,74 @@ def was_discarded(write: Write, event: Discarded) -> bool:
     return write.value in event.numbers or any(str(key) == write.key for key, _value in event.values)
 
 
-def _with_replacements(
-    seen: Visibility, replacements: list[Replaced], values_at_end: dict[str, set[CanonicalJson]]
-) -> Visibility:
-    """Count a write as lost if no final value descends from it, and clients could notice that.
+class OlderWinner(NamedTuple):
+    """At `event`, the place of `loser` went to a write that was acknowledged before `loser` began."""
 
-    For example, B replaces A on one side of a partition, C is written on the other, and the final reads return C. If a
-    stale read returned or missed B, then B and its ancestor A are lost. Without such a read, clients saw only an
-    overwrite, which a linearizable store allows too.
+    event: Superseded
+    loser: Write
+    winner: Write
+
+
+def older_winners(recording: Recording, writes: list[Write]) -> list[OlderWinner]:
+    """Return the first time that a write gave way to an older one, for each such pair.
+
+    A slow write may come in between: 3 gives way to 2, which is concurrent with both, and 2 then gives way to 1.
+    """
+    by_value = {_as_key_value(write): write for write in writes}
+    newest_beaten = {write: write for write in writes}  # The last to begin, of a write and all that gave way to it.
+    found: dict[tuple[Write, Write], OlderWinner] = {}
+    for event in events_of(recording, Superseded):
+        dropped = by_value.get((str(event.key), json_key(event.value)))
+        winner = by_value.get((str(event.key), json_key(event.winner)))
+        # A script may write a value twice, and the event may then be about the earlier of those writes.
+        if dropped is None or winner is None or event.time < dropped.call.invoked.time:
+            continue
+        for loser in (dropped, newest_beaten[dropped]):
+            if winner.ack_index < loser.invocation_index:
+                found.setdefault((loser, winner), OlderWinner(event, loser, winner))
+        newest_beaten[winner] = max(newest_beaten[winner], newest_beaten[dropped], key=attrgetter("invocation_index"))
+    return list(found.values())
+
+
+def _with_replacements(
+    recording: Recording, seen: Visibility, replacements: list[Replaced], values_at_end: dict[str, set[CanonicalJson]]
+) -> Visibility:
+    """Count a write as lost if no final value descends from it, and nothing or an older write has taken its place.
+
+    For example, one side of a partition writes A and replaces it with B. The other side writes C, which wins:
+
+        A  B  C      nothing is lost, even if a stale read returned B after C was written
+        A  C  B      B is lost
+        C  A  B      A and B are lost
     """
     surviving = with_ancestors(values_at_end, replacements)
-    noticed = with_ancestors(_values_of_stale_reads(seen.reads), replacements)
-    lost = set(_checkable_writes(seen, noticed - surviving, values_at_end))
-    # A write that survives may still have been late to reach the replica that answered a read.
     surviving_writes = _checkable_writes(seen, surviving, values_at_end)
+    displaced = _displaced_by_older(recording, seen, values_at_end).difference(surviving_writes)
+
+    # A write without a successor may still wait on a replica that no final read has asked. So it counts only if a disk
+    # has lost data, or if a stale read has met it.
+    with_successor = with_ancestors(values_at_end, [*replacements, *events_of(recording, Superseded)])
+    if nodes_with_disk_loss(recording):
+        suspects = set(map(_as_key_value, seen.writes))
+    else:
+        suspects = with_ancestors(_values_of_stale_reads(seen.reads), replacements)
+    erased = _checkable_writes(seen, suspects - with_successor, values_at_end)
+
+    # A write that survives may still have been late to reach the replica that answered a read.
     _fill_in_unmerged(surviving_writes, seen.reads, replacements)
-    return Visibility(seen.writes, seen.reads, lost | missed_by_final_reads(seen.reads))
+    return Visibility(seen.writes, seen.reads, displaced.union(erased, missed_by_final_reads(seen.reads)))
+
+
+def _displaced_by_older(recording: Recording, seen: Visibility, keys_read_at_end: Container[str]) -> set[Write]:
+    """Return the acknowledged writes that lost against an older one, and those between the two, as a read would."""
+    acknowledged = acknowledged_by_key(write for write in seen.writes if write.key in keys_read_at_end)
+    displaced: set[Write] = set()
+    for _event, loser, winner in older_winners(recording, seen.writes):
+        between = acknowledged_between(acknowledged[loser.key], winner.ack_index, loser.invocation_index)
+        displaced.update(write for write in between if write.invocation_index > winner.ack_index)
+        if loser.ack_index < END_OF_TIME and loser.key in keys_read_at_end:
+            displaced.add(loser)
+    return displaced
 
 
 def _with_discards(
