@@ -13,14 +13,16 @@ from chaosctl.recording.spans import Span, merge_spans, overlapping_spans
 def requests_to_stopped_followers(recording: Recording) -> set[int]:
     """Return the indexes of the requests that tried only their client's own node, while it was crashed or paused.
 
-    A node that was the leader when it stopped is excluded, because it may be the only one that accepts writes.
+    A node that was the leader when it stopped is excluded, because it may be the only one that accepts writes. So is
+    any node of a program whose leader is unknown. Only a pattern always reports its leader, if it has one.
     """
     stops: defaultdict[str, list[Span]] = defaultdict(list)
     for fault in fault_periods(recording, end_of_run_ns(recording)):
         if fault.row.fault.stops_node_as:
             leader = leader_at(terms_of(recording), fault.start_ns - 1)
             for node in fault.row.targets:
-                if leader is None or leader.node != node:
+                is_follower = leader.node != node if leader else recording.info.subject_kind == "pattern"
+                if is_follower:
                     stops[node].append((fault.start_ns, fault.end_ns))
     spans = {node: merge_spans(of_node) for node, of_node in stops.items()}
 

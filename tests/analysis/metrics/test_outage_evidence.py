@@ -254,6 +254,12 @@ def test_a_rare_kind_that_was_only_delayed_is_not_suspected(others, verdict):
     assert Measured("downtime", record(drawn("") + rare, [delay(1800, 2500, 100), *others])).verdict(max=1) == verdict
 
 
+def test_a_dead_node_of_a_service_may_be_its_only_writer_if_the_leader_is_unknown():
+    rare = [Request(500, 2, "cas"), Request(2000, 2, "cas", "n2").failed(), Request(3500, 2, "cas")]
+    run = record(drawn("") + rare, subject_kind="service").fault(1000, 3000, targets=["n2"])
+    assert Measured("downtime", run).verdict(max=1) == "unknown"
+
+
 def test_a_streak_at_a_dead_follower_neither_proves_nor_excludes_an_outage_of_its_kind():
     failures = [Request(at_ms, 2, "cas", "n2").failed() for at_ms in (1100, 2000, 2900)]
     run = record([*drawn(""), Request(500, 2, "cas"), *failures, Request(3500, 2, "cas")])
