@@ -53,7 +53,7 @@ def digest(name: str, seed: int) -> str:
         await conduct(assemble(plan, simulation, recorder))
 
     run_simulated(seed, main, plan.subject.simulate_node)
-    assert recorder.rows > 20, f"{name}: nothing to compare"
+    assert recorder.row_count > 20, f"{name}: nothing to compare"
     return recorder.hash.hexdigest()
 
 
@@ -63,12 +63,12 @@ class HashingRecorder(Recorder):
     def __init__(self) -> None:
         super().__init__(None, messages_wanted=True)
         self.hash = hashlib.sha256()
-        self.rows = 0
+        self.row_count = 0
         self._encode = msgspec.json.Encoder(enc_hook=encode_fault).encode
         self.operation = self.event = self.message = self.fault = self.add_row  # type: ignore[method-assign, assignment]
 
     def add_row(self, row: object) -> None:
-        self.rows += 1
+        self.row_count += 1
         self.hash.update(self._encode(row))
 
 
