@@ -1,10 +1,10 @@
-"""A paused node notices a disk fault late, perhaps after the fault has ended. It must still be restarted."""
+"""A paused node notices a disk fault only if that outlasts the pause. It must then be restarted."""
 
 import pytest
 
 EXPERIMENT = """
 name = "paused-disk"
-duration = "700ms"
+duration = "1s"
 grace = "600ms"
 [system]
 pattern = "quorum-register"
@@ -21,7 +21,7 @@ kind = "disk"
 target = "n2"
 mode = "fsync-error"
 at = "300ms"
-duration = "100ms"
+duration = "450ms"
 [[faults]]
 name = "frozen"
 kind = "pause"
@@ -40,7 +40,7 @@ def starts_and_exits_of_n2(run):
 
 
 @pytest.mark.thorough
-def test_a_node_that_exits_after_its_disk_fault_has_ended_restarts(simulate):
+def test_a_node_that_exits_as_it_resumes_restarts(simulate):
     run = simulate(EXPERIMENT, seed=1)
     assert starts_and_exits_of_n2(run) == ["started", "exited", "started"]
     assert run.verdict == "pass"
@@ -70,8 +70,9 @@ def test_a_slow_disk_stays_slow_after_that_restart(simulate):
 
 
 @pytest.mark.thorough
-def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate):
-    run = simulate(EXPERIMENT, seed=1, overrides=['faults[0].at="350ms"'])  # The pause lasts from 300 to 600 ms.
+@pytest.mark.parametrize("at", ["300ms", "350ms"])  # The pause lasts from 300 to 600 ms.
+def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate, at):
+    run = simulate(EXPERIMENT, seed=1, overrides=[f'faults[0].at="{at}"', 'faults[0].duration="100ms"'])
     assert starts_and_exits_of_n2(run) == ["started"]
     assert run.verdict == "unknown"
     assert "failing" in run.why
