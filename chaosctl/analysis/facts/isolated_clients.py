@@ -42,15 +42,21 @@ class IsolatedClients:
         sides = {home: side for home in self._homes if (side := self._phases.side_of(home, start_ns))}
         if not sides or not self._phases.are_nodes_peers:  # Different services cannot stand in for each other.
             return frozenset()
-        if self._has_quorum and any(side.is_majority for side in sides.values()):
-            return frozenset(home for home, side in sides.items() if not side.is_majority)
+        system = self._sides_of_system(list(sides.values()), span)
+        return frozenset(home for home, side in sides.items() if side not in system)
 
-        served = {side: self._ratio_served(side, span) for side in sides.values()}
-        worst_first = sorted(sides.values(), key=lambda side: (served[side], sorted(side.nodes)))
+    def _sides_of_system(self, sides: list[Side], span: Span) -> set[Side]:
+        """Return the sides that stand for the system. `sides` lists a side once for each of its homes."""
+        majority = {side for side in sides if side.is_majority}
+        if self._has_quorum and majority:
+            return majority
+
+        served = {side: self._ratio_served(side, span) for side in set(sides)}
+        worst_first = sorted(sides, key=lambda side: (served[side], sorted(side.nodes)))
         median = worst_first[len(worst_first) // 2]
-        if not served[median]:
-            return frozenset(home for home, side in sides.items() if served[side])
-        return frozenset(home for home, side in sides.items() if side != median)
+        if served[median]:
+            return {median}
+        return {side for side in sides if not served[side]}
 
     def _ratio_served(self, side: Side, span: Span) -> float:
         """Return the ratio of a side's requests in a span that also succeeded within it."""

@@ -87,10 +87,15 @@ def failure_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Sp
     due_weight = total_weight(samples)
     reasons = [_reason(key, group, due_weight, recording.info) for key, group in _merge_rare(groups).items()]
     if samples and (share := share_in_time(samples) - demand.availability(selection)[0]):
-        censored = [sample for sample in samples if sample.is_censored and sample.call.is_in_time]
-        waited = {sample.call.invoked.index for sample in [each for each in censored if each.has_waited] or censored}
-        reasons.append(FailureReason(kind="after-fault", operations=len(waited), share=share))
+        reasons.append(FailureReason(kind="after-fault", operations=_count_served_after_fault(samples), share=share))
     return sorted(reasons, key=lambda reason: -reason.share)
+
+
+def _count_served_after_fault(samples: Sequence[Sample]) -> int:
+    """Return how many operations surely waited for the end of a fault. If none did, count all that may have."""
+    censored = [sample for sample in samples if sample.is_censored and sample.call.is_in_time]
+    waited = [sample for sample in censored if sample.has_waited]
+    return len({sample.call.invoked.index for sample in waited or censored})
 
 
 class _Key(NamedTuple):
