@@ -25,6 +25,15 @@ class Symbols:
     """No operation was due."""
     fault: str
     """A fault is active."""
+    separator: str
+    ellipsis: str
+    at_least: str
+    dash: str
+    """It joins the two ends of a range."""
+
+    def spell(self, text: str) -> str:
+        """Return a text whose numbers have the signs of this character set."""
+        return text.replace(UNICODE.at_least, self.at_least).replace(UNICODE.dash, self.dash)
 
     def level(self, share: float | None) -> str:
         """Return the symbol for an availability from 0 to 1. `share` is None if the clients had nothing to send.
@@ -46,7 +55,11 @@ UNICODE = Symbols(
     levels="▁▂▃▄▅▆▇█",
     outage="_",
     idle="·",
-    fault="█",
+    fault="━",
+    separator="·",
+    ellipsis="…",
+    at_least="≥",
+    dash="–",
 )
 
 ASCII = Symbols(
@@ -54,7 +67,11 @@ ASCII = Symbols(
     levels="123456789#",
     outage="0",
     idle=".",
-    fault="#",
+    fault="=",
+    separator="-",
+    ellipsis="...",
+    at_least=">=",
+    dash="-",
 )
 
 

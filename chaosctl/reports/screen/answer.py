@@ -1,0 +1,256 @@
+"""The answer of a run: one sentence on what happened to the data, and one on what happened to the clients.
+
+    The data stayed consistent. The majority was down for 0.21–0.24 s, and the minority for 2.00–2.04 s.
+    A partition isolated n1 (leader), so 36 acknowledged writes were lost. The system was down for 0.36–0.41 s.
+
+A missed threshold, a lack of progress or the reason of an unknown verdict takes the place of the second sentence.
+The word "so" follows only a fault without which the failure does not happen (`details/blame.py`).
+"""
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks import DURABILITY
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.leadership import leader_at, terms_of
+from chaosctl.analysis.facts.phases import ALL, FAULTS, MINORITY, FaultPeriod, Phases
+from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.verdict.checking import skipped_checks
+from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Damage, ThresholdResult, Verdict, VerdictDocument
+from chaosctl.recording.recording import Recording
+from chaosctl.reports.details.anomalies import (
+    failed_checks,
+    found_anomalies,
+    is_about_consistency,
+    main_anomaly,
+    may_hide_loss,
+)
+from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
+from chaosctl.reports.details.tables import overall_value, unit_of
+from chaosctl.reports.screen.gate import scope_text
+from chaosctl.reports.screen.values import NOT_MEASURED, measured_text, outage_text
+from chaosctl.reports.timeline.shown_outages import counted_outages, cut_off_outages, outages_of_some_clients
+from chaosctl.reports.wording.fault_text import past_fault_clause
+from chaosctl.reports.wording.formatting import format_limit, join_nonempty
+from chaosctl.support.text import as_clause, printable
+from chaosctl.support.units import NS_PER_S
+
+ELECTION_WORKLOADS = ("leadership", "none")
+"""They store no data. What they must keep consistent is who the leader is."""
+
+LATENCY_RISE = 2
+"""The answer mentions a latency that is this many times as high during faults as before them."""
+
+
+def answer_of(run: StoredRun) -> str:
+    """Return the printable answer of a run with any verdict, or without one."""
+    verdict = run.verdict
+    if verdict is None:
+        clauses = [first_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
+    elif has_tested_nothing(run):
+        clauses = [_why_unknown(verdict)]
+    else:
+        clauses = [data_clause(run), _second_clause(run, verdict)]
+    return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
+
+
+def main_clause(run: StoredRun) -> str:
+    """Return the part of the answer that has decided the verdict, for a list with one line for each run."""
+    verdict = run.verdict
+    if verdict is None:
+        return as_clause(answer_of(run))
+    if anomaly := main_anomaly(run):
+        return printable(anomaly.text)
+    if _first_failed(run, is_about_data=True) or (verdict.verdict is Verdict.PASS and found_anomalies(run)):
+        return printable(data_clause(run))
+    return printable(_second_clause(run, verdict) or data_clause(run))
+
+
+def has_tested_nothing(run: StoredRun) -> bool:
+    """Return whether the verdict is unknown, and none of the run's faults had an effect."""
+    rows = run.recording.faults
+    if run.verdict is None or run.verdict.verdict is not Verdict.UNKNOWN or not run.recording.complete:
+        return False
+    return bool(rows) and not any(row.phase == "healed" and row.touched for row in rows)
+
+
+def first_clause(text: str) -> str:
+    """Return the first sentence of a text without its full stop. What follows it is detail or advice."""
+    return as_clause(text.partition(". ")[0])
+
+
+def _sentence(recording: Recording, clause: str) -> str:
+    if clause.startswith(recording.info.nodes):  # "n2" must not become "N2".
+        return f"{clause}."
+    return f"{clause[:1].upper()}{clause[1:]}."
+
+
+# The data.
+
+
+def data_clause(run: StoredRun) -> str:
+    """Return what happened to the data: its gravest damage, or a violated invariant, or what the checks have shown."""
+    anomaly = main_anomaly(run)
+    if anomaly and anomaly.damage:
+        causes = causes_of_anomaly(run, anomaly)
+        if len(causes) == 1 and _explains_all(run):
+            return f"{_fault_clause(run.recording, causes[0])}, so {_damage_clause(anomaly.damage)}"
+        return _damage_clause(anomaly.damage)
+    if violation := _first_failed(run, is_about_data=True):
+        return violation
+    if tolerated := [_damage_clause(each.damage) for each in found_anomalies(run) if each.damage]:
+        return ", and ".join(tolerated[:2])
+    return _intact_data_clause(run)
+
+
+def _explains_all(run: StoredRun) -> bool:
+    """Return whether the causes explain all damage. For a real program, each fault is blamed only for its own part."""
+    return not (run.recording.info.has_real_programs and blame_of(run).earlier)
+
+
+def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
+    """Return the finding of the gravest failed check of the data, or else of progress, or "" if none has failed."""
+    for name, check in failed_checks(run).items():
+        if is_about_consistency(check) == is_about_data:
+            return first_clause(check.why) or f"the check {name} failed"
+    return ""
+
+
+def _fault_clause(recording: Recording, fault: FaultPeriod) -> str:
+    leader = leader_at(terms_of(recording), fault.start_ns)
+    return past_fault_clause(fault.row, recording.info.nodes, {leader.node: "leader"} if leader else {})
+
+
+def _damage_clause(damage: Damage) -> str:
+    """Return "1 transfer was applied twice", or "2 final reads had a wrong sum"."""
+    predicate = f"was {damage.effect}" if damage.amount == 1 else f"were {damage.effect}"
+    if damage.effect.startswith("with "):
+        predicate = damage.effect.replace("with", "had", 1)
+    return replace(damage, effect=predicate).text
+
+
+def _intact_data_clause(run: StoredRun) -> str:
+    """Return what a run without any anomaly has proven."""
+    recording = run.recording
+    checks = run.verdict.checks.values() if run.verdict else []
+    results = [check.result for check in checks if is_about_consistency(check)]
+    if not results:
+        return "the data was not checked"
+    if Verdict.UNKNOWN in results or not recording.complete:
+        return "no anomaly was found, but the checks could not rule one out"
+    if recording.info.workload in ELECTION_WORKLOADS:
+        return _leaders_clause(run)
+    if may_hide_loss(run) or DURABILITY in skipped_checks(recording):
+        return "no response was wrong, but a lost write could have gone unnoticed"
+    if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
+        return "the data was consistent in the end, but reads saw partial commits"
+    return "the data stayed consistent"
+
+
+def _leaders_clause(run: StoredRun) -> str:
+    overlap = overall_value(run, "dual-leader-time")
+    if overlap and overlap.value:
+        return f"two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}"
+    return "there were never two leaders at once" if overlap and not overlap.is_lower_bound else ""
+
+
+# The clients.
+
+
+def _second_clause(run: StoredRun, verdict: VerdictDocument) -> str:
+    if verdict.verdict is Verdict.UNKNOWN:
+        return _why_unknown(verdict)
+    if not main_anomaly(run) and (stall := _first_failed(run, is_about_data=False)):
+        return stall
+    missed = [threshold for threshold in verdict.thresholds if threshold.result is Verdict.FAIL]
+    if missed and not failed_checks(run):
+        return _missed_threshold_clause(run, missed[0])
+    return clients_clause(run)
+
+
+def _why_unknown(verdict: VerdictDocument) -> str:
+    return first_clause((verdict.why_without_advice or verdict.why).removeprefix(f"{verdict.cause}: "))
+
+
+def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:
+    is_too_low = threshold.max is None or (threshold.min is not None and (threshold.value or 0) <= threshold.min)
+    limit = threshold.min if is_too_low else threshold.max
+    assert limit is not None, "a threshold has a minimum or a maximum"
+    quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
+    value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
+    return f"the {quantity} was {value}, but the limit is {format_limit(limit, unit_of(run, threshold.metric))}"
+
+
+def clients_clause(run: StoredRun) -> str:
+    """Return what the clients suffered: an outage, or else failed requests, or else slow ones. It may be ""."""
+    info = run.recording.info
+    calls = demand_of(run.recording).calls
+    if info.setup.is_counterexample:
+        return ""
+    if not calls:
+        return _failover_clause(run)
+    if info.load.is_scripted:
+        return f"{sum(call.is_in_time for call in calls)} of {count_text(len(calls), 'request')} succeeded"
+    return _outage_clause(run) or _failures_clause(run) or _success_clause(run)
+
+
+def _failover_clause(run: StoredRun) -> str:
+    failover = overall_value(run, "failover-time")
+    return f"the failover took {measured_text(run, 'failover-time', failover)}" if failover else ""
+
+
+def _outage_clause(run: StoredRun) -> str:
+    """Return the longest outage of the system, and the longest one of only some clients if that adds anything."""
+    recording = run.recording
+    counted = counted_outages(recording)
+    longest_s = max((outage.seconds for outage in counted), default=0)
+    if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)) and not counted:
+        return ""
+    is_split = bool(cut_off_outages(recording))
+    has_minority = is_split and recording.info.has_quorum and MINORITY in Phases.of(recording).named_sides
+    system = "the majority" if has_minority else "the system"
+
+    local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
+    others = length = ""
+    if local and (is_split or local.outage.seconds > longest_s):
+        nodes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
+        others = "the minority" if has_minority else f"the clients of {name_nodes(nodes)}"
+        length = outage_text(run, local.outage)
+    if not counted:
+        return f"{system} stayed up, but {others} saw an outage of {length}" if others else ""
+
+    longest = max(counted, key=lambda outage: outage.seconds)
+    downtime = measured_text(run, "downtime", overall_value(run, "downtime"))
+    state = f'could not serve "{longest.f}"' if longest.f else "was down"
+    duration = f"for {downtime}" if len(counted) == 1 else f"{len(counted)} times, at worst for {downtime}"
+    if others:
+        return f"{system} {state} {duration}, and {others} for {length}"
+    if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)):
+        return f"{system} {state} {duration}, and {_failures_clause(run)}"
+    return f"{system} {state} {duration}"
+
+
+def _lost_seconds(period: DegradedPeriod) -> float:
+    """Return the length of a full outage in which as many requests would have failed as in this partial one."""
+    return (period.end_ns - period.start_ns) / NS_PER_S * len(period.unserved) / period.due_count
+
+
+def _failures_clause(run: StoredRun) -> str:
+    for phase, words in ((FAULTS, " during the faults"), (ALL, "")):
+        availability = overall_value(run, "availability", phase)
+        if availability and availability.value is not None and availability.value < 1:
+            share = measured_text(run, "availability", availability)
+            if run.recording.info.load.is_closed_loop:
+                return f"clients were served for {share} of the time{words}"
+            return f"{share} of the requests succeeded{words}"
+    return ""
+
+
+def _success_clause(run: StoredRun) -> str:
+    before, during = (overall_value(run, "latency-p95", phase) for phase in ("before", FAULTS))
+    if before and during and (during.value or 0) >= LATENCY_RISE * (before.value or 0) > 0:
+        low, high = (measured_text(run, "latency-p95", each) for each in (before, during))
+        return f"every request succeeded, but latency-p95 rose from {low} to {high}"
+    return "every request succeeded"

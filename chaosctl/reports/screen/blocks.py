@@ -1,0 +1,92 @@
+"""The blocks of a screen as plain data. All text is printable, but not yet escaped for HTML or Markdown."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+from chaosctl.recording.files.verdict_document import Verdict
+
+STRIP_CELLS = 48
+"""It has many divisors, so that a run with few requests can have fewer, wider cells."""
+
+
+class Headline(NamedTuple):
+    """The first line."""
+
+    result: Verdict | None
+    """Selects the sign and the colour. It follows the exit code, so an expected failure has PASS. None is an error."""
+    label: str
+    """Such as "PASS", "FAILED AS EXPECTED" or "FOUND A BUG"."""
+    name: str
+    subject: Sequence[str] = ()
+    """What was tested, such as ("raft", "3 nodes", "simulated"). The longest parts give way if the line is full."""
+
+
+class GateLine(NamedTuple):
+    """One condition of the verdict, or several checks that have passed, beside what was found."""
+
+    result: Verdict | None
+    """None for a line that only informs, and so has no sign."""
+    name: str
+    value: str = ""
+
+
+class StripRow(NamedTuple):
+    """One line of a strip."""
+
+    kind: Literal["fault", "requests", "damage"]
+    label: str
+    cells: Sequence[float | None]
+    """STRIP_CELLS values. For requests, each is the share that succeeded, and otherwise 1. None is an empty cell."""
+
+
+class Strip(NamedTuple):
+    """What happened over time, from 0 to `end_ns`."""
+
+    end_ns: int
+    rows: Sequence[StripRow]
+
+
+class Table(NamedTuple):
+    """Values in columns. Each row is a name and then a cell for each heading, which may be empty."""
+
+    headings: Sequence[str]
+    rows: Sequence[Sequence[str]]
+
+
+class Step(NamedTuple):
+    """One step of the evidence of a failure."""
+
+    when: str
+    """Its time, or its number if it has no real time."""
+    text: str
+
+
+class Note(NamedTuple):
+    """Something that the user could not know, after a label of one word."""
+
+    label: str
+    text: str
+
+
+class Command(NamedTuple):
+    """What to run next, after a label of one word."""
+
+    label: str
+    text: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Screen:
+    """The result of a command. A block without data is left out."""
+
+    headline: Headline
+    answer: str
+    """At most two sentences: what happened to the data, and then to the clients."""
+    gate: Sequence[GateLine] = ()
+    strip: Strip | None = None
+    table: Table | None = None
+    steps: Sequence[Step] = ()
+    notes: Sequence[Note] = ()
+    """The most important first, because a terminal shows only three lines of them."""
+    commands: Sequence[Command] = ()

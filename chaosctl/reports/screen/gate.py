@@ -1,0 +1,112 @@
+"""The gate of a run: each condition of its verdict, beside what was found.
+
+✗ durability       36 acknowledged writes lost
+✓ downtime < 1s    0.21–0.24 s
+✓ 4 other checks
+"""
+
+from collections.abc import Iterator
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.experiment.model import SIDES
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict, VerdictDocument
+from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
+from chaosctl.reports.details.tables import unit_of
+from chaosctl.reports.screen.blocks import GateLine
+from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
+from chaosctl.reports.wording.formatting import PHASE_LABELS, format_limit, join_nonempty
+from chaosctl.support.text import printable
+
+MAX_RULED_OUT = 2
+
+
+def gate_of(run: StoredRun) -> list[GateLine]:
+    """Return the failed and the undecided checks, each threshold, and one line for the checks that have passed."""
+    verdict = run.verdict
+    if verdict is None:
+        return []
+    lines = [*_missing_failures(run, verdict), *_failed_checks(run), *_undecided_checks(verdict)]
+    for threshold in verdict.thresholds:
+        value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
+        lines.append(GateLine(threshold.result, threshold_text(run, threshold), value))
+    lines += _passed_checks(run, verdict)
+    if verdict.verdict is Verdict.PASS and not verdict.thresholds and not run.recording.info.load.is_scripted:
+        lines.append(GateLine(None, "no thresholds", "so downtime and latency have no limit"))
+    return [GateLine(result, printable(name), printable(value)) for result, name, value in lines]
+
+
+def threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
+    """Return a threshold in the short form of a file, such as "availability >= 90% during faults"."""
+    unit = unit_of(run, threshold.metric)
+    low, high = (_limit_text(limit, unit) for limit in (threshold.min, threshold.max))
+    or_equal = "" if threshold.strict else "="
+    if low == high:
+        comparison = f"== {low}"
+    else:
+        comparison = join_nonempty(" and ", low and f">{or_equal} {low}", high and f"<{or_equal} {high}")
+    return join_nonempty(" ", threshold.metric, comparison, scope_text(threshold))
+
+
+def scope_text(threshold: ThresholdResult) -> str:
+    """Return words such as "for write on the minority side", or "" for all requests of the whole run."""
+    words = [f"for {part}" for part in (threshold.f, threshold.type, threshold.fault) if part]
+    if threshold.side in SIDES:  # A side exists only during its fault, so the phase would add nothing.
+        return " ".join([*words, f"on the {threshold.side} side"])
+    if threshold.side:
+        words.append(f"on {threshold.side}")
+    if threshold.region:
+        words.append(f"in {threshold.region}")
+    if threshold.phase != "all":
+        words.append(PHASE_LABELS[threshold.phase])
+    return " ".join(words)
+
+
+def _limit_text(limit: float | None, unit: str) -> str:
+    return "" if limit is None else format_limit(limit, unit).replace(" ", "")
+
+
+def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[GateLine]:
+    """Yield the checks that the file expects to fail, but which have passed."""
+    for name in run.experiment.expect.violates:
+        if name in verdict.checks and verdict.checks[name].result is Verdict.PASS:
+            yield GateLine(Verdict.FAIL, name, "passed, but the file expects it to fail")
+
+
+def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
+    """Yield a line for each check that has found damage of its own, and one that names the others."""
+    damage_by_check: dict[str, str] = {}
+    for anomaly in found_anomalies(run):
+        if anomaly.damage:
+            damage_by_check.setdefault(anomaly.check, anomaly.text)
+    others = []
+    for name in failed_checks(run):
+        if name in damage_by_check:
+            yield GateLine(Verdict.FAIL, name, damage_by_check[name])
+        else:
+            others.append(name)
+    yield from _line_of_checks(Verdict.FAIL, others, "violated")
+
+
+def _undecided_checks(verdict: VerdictDocument) -> Iterator[GateLine]:
+    names = [name for name, check in verdict.checks.items() if check.result is Verdict.UNKNOWN]
+    yield from _line_of_checks(Verdict.UNKNOWN, names, "undecided")
+
+
+def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[GateLine]:
+    if len(names) == 1:
+        yield GateLine(result, names[0], word)
+    elif names:
+        yield GateLine(result, f"{len(names)} {word}", ", ".join(names))
+
+
+def _passed_checks(run: StoredRun, verdict: VerdictDocument) -> Iterator[GateLine]:
+    passed = [name for name, check in verdict.checks.items() if check.result is Verdict.PASS]
+    count = len(set(passed) - set(run.experiment.expect.violates))
+    if not count:
+        return
+    name = count_text(count, "check" if count == len(verdict.checks) else "other check")
+    # Beside damage, "no write lost" would seem to deny it.
+    has_damage = any(anomaly.check and anomaly.damage for anomaly in found_anomalies(run))
+    ruled_out = [] if has_damage or not run.recording.complete else ruled_out_anomalies(run)
+    yield GateLine(Verdict.PASS, name, ", ".join(ruled_out[:MAX_RULED_OUT]))

@@ -1,0 +1,202 @@
+"""Draws a `Screen` as lines of text, for a terminal, a CI log or a block of code in Markdown.
+
+Everything is Rich `Text`, never markup, so brackets in a node's output are not interpreted. Colour always comes with a
+sign or a word that says the same.
+"""
+
+import re
+import sys
+from collections.abc import Iterator, Sequence
+
+from rich.console import Console
+from rich.text import Text
+
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.screen.blocks import STRIP_CELLS, Command, GateLine, Headline, Note, Screen, Step, Strip, Table
+from chaosctl.reports.wording.formatting import glue_units, time_ticks
+from chaosctl.reports.wording.symbols import UNICODE, Symbols, symbols_for
+from chaosctl.support.text import align_left, align_right, text_width, truncate, wrap_words
+
+ROWS, COLUMNS = 24, 80
+"""The size of a standard terminal. A wider one gets the same screen, so that it can be pasted anywhere."""
+
+MAX_ANSWER_LINES = 3
+MAX_NOTE_LINES = 3
+
+INDENT = "  "
+GAP = "  "
+MIN_NAME_WIDTH = 15
+MAX_NAME_WIDTH = COLUMNS - STRIP_CELLS - len(INDENT + GAP)
+MAX_TICKS = 6
+
+STYLES = {Verdict.PASS: "green", Verdict.FAIL: "bold red", Verdict.UNKNOWN: "yellow", None: "bold red"}
+
+
+def print_screen(screen: Screen, console: Console, *, is_whole: bool = False) -> None:
+    """Print a screen. With `is_whole`, no text and no note is cut, however long the screen gets."""
+    for line in screen_lines(screen, symbols_for(console.encoding), is_whole=is_whole):
+        console.print(line, soft_wrap=True)
+
+
+def screen_text(screen: Screen, *, is_whole: bool = False) -> str:
+    """Return a screen without colours, for a file."""
+    return "\n".join(line.plain for line in screen_lines(screen, UNICODE, is_whole=is_whole))
+
+
+def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) -> list[Text]:
+    """Return the lines of a screen. Beyond ROWS, the empty lines between the blocks go, from the last one up."""
+    name_width = _name_width(screen)
+    text_lines = sys.maxsize if is_whole else 1
+    blocks = [
+        [headline_text(screen.headline, symbols), *_answer_lines(screen.answer, symbols, is_whole=is_whole)],
+        list(_gate_lines(screen.gate, name_width, symbols, text_lines)),
+        list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
+        list(_table_lines(screen.table, name_width, symbols)) if screen.table else [],
+        list(_step_lines(screen.steps, symbols, text_lines)),
+        list(_last_lines(screen, symbols, sys.maxsize if is_whole else MAX_NOTE_LINES)),
+    ]
+    lines, *later_blocks = filter(None, blocks)
+    spare_rows = len(later_blocks) if is_whole else ROWS - sum(map(len, blocks))
+    for number, block in enumerate(later_blocks):
+        if number < spare_rows:
+            lines.append(Text())
+        lines += block
+    return lines
+
+
+def headline_text(headline: Headline, symbols: Symbols) -> Text:
+    """Return the first line, with as much of its subject as fits."""
+    sign = symbols.verdicts[headline.result] if headline.result else "!"
+    line = Text.assemble((f"{sign} {headline.label}", STYLES[headline.result]), GAP, (headline.name, "bold"))
+    separator = f"{GAP}{symbols.separator}{GAP}"
+    parts = list(headline.subject)
+    while parts and line.cell_len + text_width(separator + ", ".join(parts)) > COLUMNS:
+        parts.remove(max(parts, key=text_width))
+    if parts:
+        line.append(separator + ", ".join(parts), "dim")
+    return line
+
+
+def _answer_lines(answer: str, symbols: Symbols, *, is_whole: bool) -> list[Text]:
+    """Give each sentence its own line, unless both fit on one, or that would take more lines."""
+    limit = sys.maxsize if is_whole else MAX_ANSWER_LINES
+    lines = _wrap(answer, COLUMNS - len(INDENT), symbols, limit)
+    sentences = re.split(r"(?<=\.) ", symbols.spell(answer))
+    if len(sentences) == len(lines) and all(text_width(INDENT + each) <= COLUMNS for each in sentences):
+        lines = sentences
+    return [Text(INDENT + line) for line in lines]
+
+
+def _name_width(screen: Screen) -> int:
+    """Return the width of the first column, which the gate, the strip and the table share."""
+    names = [line.name for line in screen.gate]
+    if screen.strip:
+        names += [row.label for row in screen.strip.rows]
+    if screen.table:
+        names += [name for name, *_cells in screen.table.rows]
+    widths = [text_width(name) for name in names]
+    return max([MIN_NAME_WIDTH, *(width for width in widths if width <= MAX_NAME_WIDTH)])
+
+
+def _gate_lines(gate: Sequence[GateLine], name_width: int, symbols: Symbols, limit: int) -> Iterator[Text]:
+    for result, name, value in gate:
+        sign, style = (symbols.verdicts[result], STYLES[result]) if result else (" ", "dim")
+        yield from _labelled(Text(f"{sign} {align_left(name, name_width)}{GAP}", style), value, symbols, limit)
+
+
+def _strip_lines(strip: Strip, name_width: int, symbols: Symbols) -> Iterator[Text]:
+    yield Text(f"{INDENT}{'':{name_width}}{GAP}{_axis(strip.end_ns)}", "dim")
+    for kind, label, cells in strip.rows:
+        line = Text(INDENT + align_left(truncate(label, name_width, symbols.ellipsis), name_width) + GAP)
+        for cell in cells:
+            if cell is None:
+                line.append(" ")
+            elif kind == "requests":
+                line.append(symbols.level(cell), _style_of_share(cell))
+            else:
+                line.append(symbols.fault if kind == "fault" else "x", "red")
+        line.rstrip()
+        yield line
+
+
+def _axis(end_ns: int) -> str:
+    axis = ""
+    for time_ns, label in time_ticks(end_ns, MAX_TICKS):
+        start = min(time_ns * STRIP_CELLS // end_ns, STRIP_CELLS - len(label))
+        if not axis or start > len(axis):
+            axis = axis.ljust(start) + label
+    return axis
+
+
+def _style_of_share(share: float) -> str:
+    if share >= 1:
+        return "green"
+    return "yellow" if share else "bold red"
+
+
+def _table_lines(table: Table, name_width: int, symbols: Symbols) -> Iterator[Text]:
+    rows = [[symbols.spell(cell) for cell in row] for row in [["", *table.headings], *table.rows]]
+    names, *columns = zip(*rows, strict=True)
+    name_width = max(name_width, *map(text_width, names))
+    widths = [max(map(text_width, column)) for column in columns]
+    for row in rows:
+        name, *cells = row
+        line = INDENT + align_left(name, name_width) + GAP + f"{GAP} ".join(map(align_right, cells, widths))
+        yield Text(line.rstrip(), "dim" if row is rows[0] else "")
+
+
+def _step_lines(steps: Sequence[Step], symbols: Symbols, limit: int) -> Iterator[Text]:
+    width = max((text_width(step.when) for step in steps), default=0)
+    for when, text in steps:
+        yield from _labelled(Text(INDENT + align_right(when, width) + GAP, "dim"), text, symbols, limit)
+
+
+def _last_lines(screen: Screen, symbols: Symbols, note_lines: int) -> Iterator[Text]:
+    """Yield the first notes and the commands, whose labels share a column."""
+    notes = screen.notes[:note_lines]
+    entries: list[Note | Command] = [*notes, *screen.commands]
+    width = max((text_width(entry.label) for entry in entries), default=0)
+
+    def margin(label: str) -> Text:
+        return Text(INDENT + align_left(label, width) + GAP, "bold")
+
+    for note in notes:
+        lines = _labelled(margin(note.label), note.text, symbols, sys.maxsize)
+        if len(lines) > note_lines and note is not notes[0]:  # Half a note would only puzzle.
+            continue
+        yield from _labelled(margin(note.label), note.text, symbols, note_lines)
+        note_lines -= len(lines)
+    for command in screen.commands:
+        yield from _command_lines(margin(command.label), command.text)
+
+
+def _command_lines(margin: Text, command: str) -> Iterator[Text]:
+    """Break a long command as a POSIX shell reads it. cmd.exe has another syntax, so there it stays one line."""
+    first, *words = re.findall(r"(?:--\S+ (?!--))?(?:'[^']*'|\S)+", command)
+    line = Text.assemble(margin, first)
+    for number, word in enumerate(words, 1):
+        continuation = "" if number == len(words) else " \\"
+        if line.cell_len + text_width(f" {word}{continuation}") > COLUMNS and sys.platform != "win32":
+            yield line.append(" \\")
+            line = Text(" " * margin.cell_len + " ")
+        line.append(f" {word}")
+    yield line
+
+
+def _labelled(margin: Text, text: str, symbols: Symbols, limit: int) -> list[Text]:
+    """Return at most `limit` lines of a text, the first of which begins with `margin`."""
+    first, *others = _wrap(text, COLUMNS - margin.cell_len, symbols, limit) or [""]
+    line = Text.assemble(margin, first)
+    line.rstrip()
+    return [line, *(Text(" " * margin.cell_len + other) for other in others)]
+
+
+def _wrap(text: str, width: int, symbols: Symbols, limit: int) -> list[str]:
+    """Wrap a text into at most `limit` lines. An ellipsis marks a cut, and a number keeps its unit."""
+    width = max(width, MIN_NAME_WIDTH)
+    lines = wrap_words(glue_units(symbols.spell(text)), width)
+    if len(lines) > limit:
+        mark = f" {symbols.ellipsis}"
+        last = wrap_words(lines[limit - 1], width - len(mark))[0]
+        lines = [*lines[: limit - 1], truncate(last, width - len(mark), "") + mark]
+    return [line.replace("\N{NO-BREAK SPACE}", " ") for line in lines]

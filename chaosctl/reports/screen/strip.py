@@ -1,0 +1,120 @@
+"""The strip of a run: its faults, the requests that succeeded and the damage, over one time axis.
+
+                  0 s             2 s             4 s          6 s
+    partition                     ━━━━━━━━━━━━━━━━
+    succeeded     ████████████████_▁▅▄▅▅▅▅▅▅▅▅▅▅▅▅▆████████████████
+      n2 n3 n4                    _▁██████████████
+      n1 n5                       ________________
+    writes lost                  xxxxx
+
+The height of a cell is the availability in its window of time.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.metrics.clients import availability_between
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import Span
+from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.screen.blocks import STRIP_CELLS, Strip, StripRow
+from chaosctl.support.text import printable
+
+MAX_FAULT_ROWS = 3
+MAX_NODES_IN_LABEL = 4
+
+MIN_REQUESTS_PER_WINDOW = 2
+"""With fewer on average, most windows would be empty or all black, so the windows get wider."""
+
+
+def strip_of(run: StoredRun) -> Strip | None:
+    """Return the strip until the end of the load and of the faults, or None if there is nothing to draw."""
+    recording = run.recording
+    demand = demand_of(recording)
+    end_ns = max([demand.end_ns, *(fault.end_ns for fault in demand.phases.faults)])
+    if end_ns < STRIP_CELLS:
+        return None
+    rows = [*fault_rows(recording, end_ns), *request_rows(recording, end_ns), *damage_rows(run, end_ns)]
+    return Strip(end_ns, rows) if rows else None
+
+
+def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
+    """Return a row for each fault. If those are too many, return one for each kind, or else one for all."""
+    faults = Phases.of(recording).faults
+    for label_of in (_kind_and_target, _kind, _any_fault):
+        spans: defaultdict[str, list[Span]] = defaultdict(list)
+        for fault in faults:
+            spans[label_of(fault)].append((fault.start_ns, fault.release_ns))
+        if len(spans) <= MAX_FAULT_ROWS:
+            break
+    return [StripRow("fault", printable(label), _marks(each, end_ns)) for label, each in spans.items()]
+
+
+def _kind_and_target(fault: FaultPeriod) -> str:
+    row = fault.row
+    if row.groups or not 0 < len(row.targets) < MAX_NODES_IN_LABEL:
+        return row.kind
+    return " ".join([row.kind, *row.targets])
+
+
+def _kind(fault: FaultPeriod) -> str:
+    return fault.row.kind
+
+
+def _any_fault(_fault: FaultPeriod) -> str:
+    return "faults"
+
+
+def request_rows(recording: Recording, end_ns: int) -> Iterator[StripRow]:
+    """Yield the availability of all clients, and of each side of the partitions."""
+    demand = demand_of(recording)
+    if not demand.calls:
+        return
+    yield StripRow("requests", "succeeded", _availability(recording, end_ns))
+    sides = [
+        StripRow("requests", f"  {_side_label(recording, side)}", _availability(recording, end_ns, side))
+        for side in demand.phases.named_sides
+    ]
+    yield from (row for row in sides if any(cell is not None for cell in row.cells))
+
+
+def _side_label(recording: Recording, name: str) -> str:
+    """Return "minority n1 n5", without the nodes if they are many or have changed sides."""
+    first, *others = {side.nodes for side in Phases.of(recording).sides if side.name == name}
+    if others or len(first) >= MAX_NODES_IN_LABEL:
+        return name
+    return printable(" ".join([name, *(node for node in recording.info.nodes if node in first)]))
+
+
+def _availability(recording: Recording, end_ns: int, side: str = "") -> list[float | None]:
+    request_count = len(demand_of(recording).calls)
+    widths = [width for width in range(1, STRIP_CELLS + 1) if STRIP_CELLS % width == 0]
+    full_enough = [width for width in widths if request_count * width >= MIN_REQUESTS_PER_WINDOW * STRIP_CELLS]
+    width = 1 if recording.info.load.is_scripted else min(full_enough, default=1)
+    edges_ns = [cell * end_ns // STRIP_CELLS for cell in range(0, STRIP_CELLS + 1, width)]
+    return [window.share for window in availability_between(recording, edges_ns, side) for _ in range(width)]
+
+
+def damage_rows(run: StoredRun, end_ns: int) -> Iterator[StripRow]:
+    """Yield when the gravest damage happened, if the run shows that."""
+    for anomaly in found_anomalies(run)[:1]:
+        if anomaly.damage and (times_ns := [time for time in anomaly.damage.times_ns if time < end_ns]):
+            label = anomaly.counted_as or "damage"
+            yield StripRow("damage", printable(label), _marks(((time, time) for time in times_ns), end_ns))
+
+
+def _marks(spans: Iterable[Span], end_ns: int) -> Sequence[float | None]:
+    """Return cells that are 1 wherever a span touches them. An instant has one cell."""
+    cells: list[float | None] = [None] * STRIP_CELLS
+    for start_ns, until_ns in spans:
+        first, last = (_cell_at(time_ns, end_ns) for time_ns in (start_ns, max(start_ns, until_ns - 1)))
+        for cell in range(first, last + 1):
+            cells[cell] = 1
+    return cells
+
+
+def _cell_at(time_ns: int, end_ns: int) -> int:
+    return max(0, min(STRIP_CELLS - 1, time_ns * STRIP_CELLS // end_ns))

@@ -1,0 +1,43 @@
+"""Writes the measurements of a run, so that a quantity has the same text wherever a report shows it."""
+
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.metrics.downtime import downtime_of
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
+from chaosctl.recording.files.measurements import MeasuredValue
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
+
+NOT_MEASURED = "not measured"
+
+
+def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:
+    """Return one value of a metric with the sign of its doubt, or "" if there is no value."""
+    if measured is None or measured.value is None or run.metrics is None:
+        return ""
+    unit = run.metrics[metric].unit if metric in run.metrics else ""
+    thresholds = [each for each in run.thresholds if each.metric == metric]
+    limits = [limit for each in thresholds for limit in (each.min, each.max) if limit is not None]
+    bounds = measured.bounds
+    if measured.is_lower_bound:
+        return at_least_text(min(bounds, default=measured.value), unit, limits)
+    if not bounds:
+        return value_text(measured.value, unit, limits)
+    # A rare kind of operation leaves wide gaps, which matter only if they keep a threshold undecided.
+    if all(each.result is not Verdict.UNKNOWN for each in thresholds):
+        bounds = [bounds[0], _own_upper_bound(run, metric, measured)]
+    return bounds_text(bounds, unit, limits)
+
+
+def outage_text(run: StoredRun, outage: OutageEstimate) -> str:
+    """Return the length of one outage."""
+    return measured_text(run, "downtime", downtime_of([outage], Phases.of(run.recording)))
+
+
+def _own_upper_bound(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult) -> float:
+    """A threshold does not record this bound, so we look up the value that it has judged."""
+    assert run.metrics is not None, "the run has a value"
+    for value in run.metrics.values_of(metric):
+        if (value.value, value.bounds) == (measured.value, measured.bounds):
+            return max(value.own_upper_bound, value.bounds[0])
+    return measured.bounds[1]

@@ -1,0 +1,74 @@
+"""The one way in which a measured number is written. A doubt is a sign on the number, and never a clause.
+
+    52 %   99.8 %   6.2 ms   0.23 s    the value, with about as many digits as a reader can use
+    ≥ 902 ms                           a lower bound, such as the latency of requests that never got a response
+    < 0.05 s                           an upper bound: no outage was seen, but a shorter one could have been missed
+    4.87–5.08 s                        both bounds, rounded outwards
+
+A share is rounded down, so that 99.999 % never reads as 100 %. A number gets more digits only if it would otherwise
+seem to be on the wrong side of a *limit*, which is what a threshold allows.
+"""
+
+import math
+from collections.abc import Callable, Collection, Sequence
+
+from chaosctl.support.text import with_unit
+
+MAX_DECIMALS = 6
+
+Rounding = Callable[[float], int]
+
+
+def value_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
+    """Return an exact value in the unit of its metric, such as "share", "s", "ms" or "1/s"."""
+    return _with_unit(_digits(value, unit, limits, math.floor if unit == "share" else round), unit)
+
+
+def at_least_text(value: float, unit: str, limits: Collection[float] = ()) -> str:
+    """Return a lower bound. One of 0 says nothing, and is "?"."""
+    if not value:
+        return "?"
+    return "≥ " + _with_unit(_digits(value, unit, limits, math.floor), unit)
+
+
+def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = ()) -> str:
+    """Return the range in which a value lies."""
+    low, high = bounds
+    if low == high:
+        return value_text(low, unit, limits)
+    high_digits = _digits(high, unit, limits, math.ceil)
+    if not low and unit != "share":
+        return "< " + _with_unit(high_digits, unit)
+    return _with_unit(f"{_digits(low, unit, limits, math.floor)}–{high_digits}", unit)
+
+
+def _digits(value: float, unit: str, limits: Collection[float], rounding: Rounding) -> str:
+    """Return the fewest digits from the usual number on that compare with 0 and each limit as the value does."""
+    scale = 100 if unit == "share" else 1
+    number = round(value * scale, MAX_DECIMALS)  # As floats, 0.29 * 100 is 28.999...
+    edges = [round(limit * scale, MAX_DECIMALS) for limit in (0, *limits)]
+    for decimals in range(_usual_decimals(number, unit), MAX_DECIMALS + 1):
+        shown = rounding(round(number * 10**decimals, MAX_DECIMALS)) / 10**decimals
+        if all(_compare(shown, edge) == _compare(number, edge) for edge in edges):
+            break
+    if unit == "s" and shown:  # Times keep their zeros, so that they line up.
+        return f"{shown:.{decimals}f}"
+    return f"{shown:z.{decimals}f}".removesuffix("." + "0" * decimals)
+
+
+def _usual_decimals(number: float, unit: str) -> int:
+    if unit == "share":
+        return 1 if number > 99 else 0
+    if unit == "s":
+        return 2
+    return 1 if abs(number) < 10 else 0
+
+
+def _compare(first: float, second: float) -> int:
+    return (first > second) - (first < second)
+
+
+def _with_unit(digits: str, unit: str) -> str:
+    if unit == "share":
+        return f"{digits} %"
+    return with_unit(digits, unit) if unit in ("s", "ms", "1/s") else digits
