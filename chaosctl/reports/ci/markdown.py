@@ -19,13 +19,15 @@ from chaosctl.reports.details import failed_requests, tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.tables import ResultLine
+from chaosctl.reports.screen.blocks import Screen
+from chaosctl.reports.screen.layout import screen_text
 from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.sequence.text import diagram_lines
 from chaosctl.reports.summary.incidents import check_groups, comparison_table
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.terminal.timeline import legend, timeline
 from chaosctl.reports.timeline.facts import fact_rows
-from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.reports.wording.symbols import UNICODE
 
 CODE_COLUMNS = 100
@@ -69,6 +71,17 @@ def render_baseline(comparison: BaselineComparison) -> str:
         blocks.append(table([headings, *rows]))
     blocks.append("\n".join(steps))
     return "\n\n".join(blocks) + "\n"
+
+
+def screen_markdown(screen: Screen) -> str:
+    """Return a screen: its headline as a heading, its answer as a paragraph, and the other blocks as in a terminal."""
+    result, label, name, subject = screen.headline
+    heading = f"## {UNICODE.verdicts.get(result or '', '!')} {escape(label)}: {escape(name)}"
+    _first_block, _, other_blocks = screen_text(screen, is_whole=True).partition("\n\n")
+    blocks = [heading, escape(", ".join(subject)), f"**{escape(screen.answer)}**" if screen.answer else ""]
+    if other_blocks:
+        blocks.append(_code_block([other_blocks]))
+    return join_nonempty("\n\n", *blocks) + "\n"
 
 
 def folded(line: str, report: str) -> str:
