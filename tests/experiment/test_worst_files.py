@@ -1,6 +1,6 @@
 """Golden tests of error messages: each invalid file in worst/ has its expected output beside it.
 
-After an intended change, run `REWRITE_GOLDEN=1 pytest tests/experiment` and review the diff.
+After an intended change, run `REWRITE_GOLDEN=1 pytest -k golden` and review the diff.
 
 The fixture `catalogue`, in `conftest.py`, has toy patterns and faults.
 """

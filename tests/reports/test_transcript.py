@@ -1,7 +1,7 @@
 """The format of transcripts, and golden transcripts of the patterns.
 
 A golden transcript stands beside its experiment in tests/reports/transcripts/. After an intended change, run
-`REWRITE_GOLDEN=1 pytest tests/reports/test_transcript.py`, and review the diff.
+`REWRITE_GOLDEN=1 pytest -k golden`, and review the diff.
 
 In a transcript, `vote n1>n2#2` is the second "vote" message from n1 to n2. Times are in milliseconds.
 """
