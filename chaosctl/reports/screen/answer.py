@@ -7,18 +7,21 @@ A missed threshold, a lack of progress or the reason of an unknown verdict takes
 The word "so" follows only a fault without which the failure does not happen (`details/blame.py`).
 """
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
-from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.leadership import leader_at, terms_of
-from chaosctl.analysis.facts.phases import ALL, FAULTS, MINORITY, FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import ALL, FAULTS, FaultPeriod, Phases
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import Damage, ThresholdResult, Verdict, VerdictDocument
+from chaosctl.recording.files.verdict_document import Damage, Rank, ThresholdResult, Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import (
     failed_checks,
@@ -30,7 +33,9 @@ from chaosctl.reports.details.anomalies import (
 from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.gate import scope_text
-from chaosctl.reports.screen.values import NOT_MEASURED, measured_text, outage_text
+from chaosctl.reports.screen.layout import COLUMNS, INDENT
+from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
+from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.timeline.shown_outages import counted_outages, cut_off_outages, outages_of_some_clients
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.reports.wording.formatting import format_limit, join_nonempty
@@ -52,20 +57,24 @@ def answer_of(run: StoredRun) -> str:
     elif has_tested_nothing(run):
         clauses = [_why_unknown(verdict)]
     else:
-        clauses = [data_clause(run), _second_clause(run, verdict)]
+        clauses = [data_clause(run), _decisive_clause(run, verdict) or clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
 
 
-def main_clause(run: StoredRun) -> str:
-    """Return the part of the answer that has decided the verdict, for a list with one line for each run."""
+def brief_answer(run: StoredRun) -> str:
+    """Return the answer in a few words, for a list with one line for each run."""
     verdict = run.verdict
     if verdict is None:
         return as_clause(answer_of(run))
     if anomaly := main_anomaly(run):
         return printable(anomaly.text)
-    if _first_failed(run, is_about_data=True) or (verdict.verdict is Verdict.PASS and found_anomalies(run)):
-        return printable(data_clause(run))
-    return printable(_second_clause(run, verdict) or data_clause(run))
+    if verdict.verdict is not Verdict.PASS:
+        return printable(_first_failed(run, is_about_data=True) or _decisive_clause(run, verdict))
+    parts = [anomaly.text for anomaly in found_anomalies(run)[:1]]
+    for metric in ("downtime", "availability"):
+        if value := measured_text(run, metric, overall_value(run, metric)):
+            parts.append(f"{metric} {value}")
+    return printable(", ".join(parts[:2]) or data_clause(run))
 
 
 def has_tested_nothing(run: StoredRun) -> bool:
@@ -96,13 +105,9 @@ def data_clause(run: StoredRun) -> str:
     if anomaly and anomaly.damage:
         causes = causes_of_anomaly(run, anomaly)
         if len(causes) == 1 and _explains_all(run):
-            return f"{_fault_clause(run.recording, causes[0])}, so {_damage_clause(anomaly.damage)}"
+            return _with_cause(run.recording, causes[0], _damage_clause(anomaly.damage))
         return _damage_clause(anomaly.damage)
-    if violation := _first_failed(run, is_about_data=True):
-        return violation
-    if tolerated := [_damage_clause(each.damage) for each in found_anomalies(run) if each.damage]:
-        return ", and ".join(tolerated[:2])
-    return _intact_data_clause(run)
+    return _first_failed(run, is_about_data=True) or _tolerated_clause(run) or _intact_data_clause(run)
 
 
 def _explains_all(run: StoredRun) -> bool:
@@ -118,9 +123,26 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
     return ""
 
 
-def _fault_clause(recording: Recording, fault: FaultPeriod) -> str:
+def _with_cause(recording: Recording, fault: FaultPeriod, outcome: str) -> str:
+    """Tell the fault before its outcome, or only name it if the sentence would not fit on a line."""
     leader = leader_at(terms_of(recording), fault.start_ns)
-    return past_fault_clause(fault.row, recording.info.nodes, {leader.node: "leader"} if leader else {})
+    event = past_fault_clause(fault.row, recording.info.nodes, {leader.node: "leader"} if leader else {})
+    if len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
+        return f"{event}, so {outcome}"
+    return f"because of {fault.row.fault.noun_phrase(None)}, {outcome}"
+
+
+def _tolerated_clause(run: StoredRun) -> str:
+    """Return the gravest damage that fails no check, and why the run may pass all the same."""
+    anomaly = next(iter(found_anomalies(run)), None)
+    if anomaly is None or anomaly.damage is None:
+        return ""
+    clause = _damage_clause(anomaly.damage)
+    if run.verdict is None or run.verdict.verdict is not Verdict.PASS:
+        return clause
+    if any(threshold.metric == anomaly.counted_as for threshold in run.thresholds):
+        return f"{clause}, which the file allows"
+    return f"{clause}, which no check forbids"
 
 
 def _damage_clause(damage: Damage) -> str:
@@ -128,7 +150,8 @@ def _damage_clause(damage: Damage) -> str:
     predicate = f"was {damage.effect}" if damage.amount == 1 else f"were {damage.effect}"
     if damage.effect.startswith("with "):
         predicate = damage.effect.replace("with", "had", 1)
-    return replace(damage, effect=predicate).text
+    out_of = None if damage.out_of == damage.amount else damage.out_of
+    return replace(damage, effect=predicate, out_of=out_of).text
 
 
 def _intact_data_clause(run: StoredRun) -> str:
@@ -142,7 +165,13 @@ def _intact_data_clause(run: StoredRun) -> str:
         return "no anomaly was found, but the checks could not rule one out"
     if recording.info.workload in ELECTION_WORKLOADS:
         return _leaders_clause(run)
-    if may_hide_loss(run) or DURABILITY in skipped_checks(recording):
+    if all(check.rank is not Rank.DATA for check in checks):
+        return "no invariant was violated"
+    return _consistent_data_clause(run)
+
+
+def _consistent_data_clause(run: StoredRun) -> str:
+    if may_hide_loss(run) or DURABILITY in skipped_checks(run.recording):
         return "no response was wrong, but a lost write could have gone unnoticed"
     if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
         return "the data was consistent in the end, but reads saw partial commits"
@@ -159,7 +188,8 @@ def _leaders_clause(run: StoredRun) -> str:
 # The clients.
 
 
-def _second_clause(run: StoredRun, verdict: VerdictDocument) -> str:
+def _decisive_clause(run: StoredRun, verdict: VerdictDocument) -> str:
+    """Return what has decided the verdict if that is not about the data, and otherwise ""."""
     if verdict.verdict is Verdict.UNKNOWN:
         return _why_unknown(verdict)
     if not main_anomaly(run) and (stall := _first_failed(run, is_about_data=False)):
@@ -167,7 +197,7 @@ def _second_clause(run: StoredRun, verdict: VerdictDocument) -> str:
     missed = [threshold for threshold in verdict.thresholds if threshold.result is Verdict.FAIL]
     if missed and not failed_checks(run):
         return _missed_threshold_clause(run, missed[0])
-    return clients_clause(run)
+    return ""
 
 
 def _why_unknown(verdict: VerdictDocument) -> str:
@@ -192,8 +222,15 @@ def clients_clause(run: StoredRun) -> str:
     if not calls:
         return _failover_clause(run)
     if info.load.is_scripted:
-        return f"{sum(call.is_in_time for call in calls)} of {count_text(len(calls), 'request')} succeeded"
+        return _script_clause(calls)
     return _outage_clause(run) or _failures_clause(run) or _success_clause(run)
+
+
+def _script_clause(calls: Sequence[Call]) -> str:
+    """Count the few requests of a script, because "0 %" may mean just one."""
+    if len(calls) == 1:
+        return "the only request succeeded" if calls[0].is_in_time else "the only request did not succeed"
+    return f"{sum(call.is_in_time for call in calls)} of {len(calls)} requests succeeded"
 
 
 def _failover_clause(run: StoredRun) -> str:
@@ -202,34 +239,42 @@ def _failover_clause(run: StoredRun) -> str:
 
 
 def _outage_clause(run: StoredRun) -> str:
-    """Return the longest outage of the system, and the longest one of only some clients if that adds anything."""
+    """Return the longest outage of the system, and what else was worse for some clients. It may be ""."""
     recording = run.recording
-    counted = counted_outages(recording)
-    longest_s = max((outage.seconds for outage in counted), default=0)
-    if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)) and not counted:
-        return ""
-    is_split = bool(cut_off_outages(recording))
-    has_minority = is_split and recording.info.has_quorum and MINORITY in Phases.of(recording).named_sides
+    outages = counted_outages(recording)
+    longest_s = max((outage.seconds for outage in outages), default=0)
+    has_minority = bool(cut_off_outages(recording)) and recording.info.has_quorum and Phases.of(recording).named_sides
     system = "the majority" if has_minority else "the system"
 
     local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
-    others = length = ""
-    if local and (is_split or local.outage.seconds > longest_s):
-        nodes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
-        others = "the minority" if has_minority else f"the clients of {name_nodes(nodes)}"
-        length = outage_text(run, local.outage)
-    if not counted:
-        return f"{system} stayed up, but {others} saw an outage of {length}" if others else ""
+    if local and local.outage.seconds > longest_s:
+        homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
+        others = "the minority" if has_minority else f"the clients of {name_nodes(homes)}"
+        length = outage_text(recording, [local.outage])
+        if not outages:
+            return f"{system} stayed up, but {others} saw an outage of {length}"
+        return f"{system} {_downtime_predicate(run, outages)}, and {others} for {length}"
+    if not outages:
+        return ""
 
-    longest = max(counted, key=lambda outage: outage.seconds)
-    downtime = measured_text(run, "downtime", overall_value(run, "downtime"))
-    state = f'could not serve "{longest.f}"' if longest.f else "was down"
-    duration = f"for {downtime}" if len(counted) == 1 else f"{len(counted)} times, at worst for {downtime}"
-    if others:
-        return f"{system} {state} {duration}, and {others} for {length}"
+    if not _failures_clause(run):
+        return f"every request succeeded, but some had to wait out {_downtime_text(run)} of downtime"
+    clause = f"{system} {_downtime_predicate(run, outages)}"
     if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)):
-        return f"{system} {state} {duration}, and {_failures_clause(run)}"
-    return f"{system} {state} {duration}"
+        return f"{clause}, and {_failures_clause(run)}"
+    return clause
+
+
+def _downtime_predicate(run: StoredRun, outages: Sequence[OutageEstimate]) -> str:
+    longest = max(outages, key=lambda outage: outage.seconds)
+    state = f'could not serve "{longest.f}"' if longest.f else "was down"
+    if len(outages) == 1:
+        return f"{state} for {_downtime_text(run)}"
+    return f"{state} {len(outages)} times, at worst for {_downtime_text(run)}"
+
+
+def _downtime_text(run: StoredRun) -> str:
+    return measured_text(run, "downtime", overall_value(run, "downtime"))
 
 
 def _lost_seconds(period: DegradedPeriod) -> float:

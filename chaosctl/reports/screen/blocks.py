@@ -19,7 +19,7 @@ class Headline(NamedTuple):
     """Such as "PASS", "FAILED AS EXPECTED" or "FOUND A BUG"."""
     name: str
     subject: Sequence[str] = ()
-    """What was tested, such as ("raft", "3 nodes", "simulated"). The longest parts give way if the line is full."""
+    """What was tested, such as ("raft", "3 nodes", "simulated"). The last parts give way if the line is full."""
 
 
 class GateLine(NamedTuple):

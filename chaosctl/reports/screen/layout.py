@@ -66,24 +66,37 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
 
 def headline_text(headline: Headline, symbols: Symbols) -> Text:
     """Return the first line, with as much of its subject as fits."""
-    sign = symbols.verdicts[headline.result] if headline.result else "!"
-    line = Text.assemble((f"{sign} {headline.label}", STYLES[headline.result]), GAP, (headline.name, "bold"))
+    line = Text.assemble(_signed(headline.result, headline.label, symbols), GAP, (headline.name, "bold"))
     separator = f"{GAP}{symbols.separator}{GAP}"
     parts = list(headline.subject)
     while parts and line.cell_len + text_width(separator + ", ".join(parts)) > COLUMNS:
-        parts.remove(max(parts, key=text_width))
+        parts.pop()
     if parts:
         line.append(separator + ", ".join(parts), "dim")
     return line
 
 
+def list_line(headline: Headline, text: str, name_width: int, symbols: Symbols) -> Text:
+    """Return the one line that stands for a screen in a list, such as "✗ isolate  36 acknowledged writes lost"."""
+    margin = Text.assemble(_signed(headline.result, align_left(headline.name, name_width), symbols), GAP)
+    (line,) = _wrap(text, max(COLUMNS - margin.cell_len, COLUMNS // 2), symbols, limit=1) or [""]
+    return margin.append(line)
+
+
+def _signed(result: Verdict | None, text: str, symbols: Symbols) -> Text:
+    return Text(f"{symbols.verdicts[result] if result else '!'} {text}", STYLES[result])
+
+
 def _answer_lines(answer: str, symbols: Symbols, *, is_whole: bool) -> list[Text]:
-    """Give each sentence its own line, unless both fit on one, or that would take more lines."""
+    """Begin each sentence on a new line, unless both fit on one, or that would take too many lines."""
     limit = sys.maxsize if is_whole else MAX_ANSWER_LINES
-    lines = _wrap(answer, COLUMNS - len(INDENT), symbols, limit)
-    sentences = re.split(r"(?<=\.) ", symbols.spell(answer))
-    if len(sentences) == len(lines) and all(text_width(INDENT + each) <= COLUMNS for each in sentences):
-        lines = sentences
+    width = COLUMNS - len(INDENT)
+    lines = _wrap(answer, width, symbols, limit)
+    by_sentence = []
+    for sentence in re.split(r"(?<=\.) ", answer):
+        by_sentence += _wrap(sentence, width, symbols, limit)
+    if len(lines) > 1 and len(by_sentence) <= MAX_ANSWER_LINES:
+        lines = by_sentence
     return [Text(INDENT + line) for line in lines]
 
 
@@ -99,6 +112,9 @@ def _name_width(screen: Screen) -> int:
 
 
 def _gate_lines(gate: Sequence[GateLine], name_width: int, symbols: Symbols, limit: int) -> Iterator[Text]:
+    widest = max((text_width(line.name) for line in gate), default=0)
+    if all(text_width(f"{INDENT}{'':{widest}}{GAP}{line.value}") <= COLUMNS for line in gate):
+        name_width = max(name_width, widest)
     for result, name, value in gate:
         sign, style = (symbols.verdicts[result], STYLES[result]) if result else (" ", "dim")
         yield from _labelled(Text(f"{sign} {align_left(name, name_width)}{GAP}", style), value, symbols, limit)
@@ -108,9 +124,11 @@ def _strip_lines(strip: Strip, name_width: int, symbols: Symbols) -> Iterator[Te
     yield Text(f"{INDENT}{'':{name_width}}{GAP}{_axis(strip.end_ns)}", "dim")
     for kind, label, cells in strip.rows:
         line = Text(INDENT + align_left(truncate(label, name_width, symbols.ellipsis), name_width) + GAP)
-        for cell in cells:
-            if cell is None:
-                line.append(" ")
+        filled = [number for number, cell in enumerate(cells) if cell is not None]
+        for number, cell in enumerate(cells):
+            if cell is None:  # A blank between requests would look like an outage.
+                is_between = kind == "requests" and bool(filled) and filled[0] < number < filled[-1]
+                line.append(symbols.idle if is_between else " ", "dim")
             elif kind == "requests":
                 line.append(symbols.level(cell), _style_of_share(cell))
             else:
@@ -156,21 +174,27 @@ def _last_lines(screen: Screen, symbols: Symbols, note_lines: int) -> Iterator[T
     notes = screen.notes[:note_lines]
     entries: list[Note | Command] = [*notes, *screen.commands]
     width = max((text_width(entry.label) for entry in entries), default=0)
-
-    def margin(label: str) -> Text:
-        return Text(INDENT + align_left(label, width) + GAP, "bold")
-
     for note in notes:
-        lines = _labelled(margin(note.label), note.text, symbols, sys.maxsize)
+        lines = _labelled(_margin(note.label, width), note.text, symbols, sys.maxsize)
         if len(lines) > note_lines and note is not notes[0]:  # Half a note would only puzzle.
             continue
-        yield from _labelled(margin(note.label), note.text, symbols, note_lines)
+        yield from _labelled(_margin(note.label, width), note.text, symbols, note_lines)
         note_lines -= len(lines)
-    for command in screen.commands:
-        yield from _command_lines(margin(command.label), command.text)
+    yield from command_lines(screen.commands, width)
 
 
-def _command_lines(margin: Text, command: str) -> Iterator[Text]:
+def command_lines(commands: Sequence[Command], label_width: int = 0) -> Iterator[Text]:
+    """Yield the lines of commands, whose labels share a column of at least this width."""
+    width = max([label_width, *(text_width(command.label) for command in commands)])
+    for label, command in commands:
+        yield from _broken_command(_margin(label, width), command)
+
+
+def _margin(label: str, width: int) -> Text:
+    return Text(INDENT + align_left(label, width) + GAP, "bold")
+
+
+def _broken_command(margin: Text, command: str) -> Iterator[Text]:
     """Break a long command as a POSIX shell reads it. cmd.exe has another syntax, so there it stays one line."""
     first, *words = re.findall(r"(?:--\S+ (?!--))?(?:'[^']*'|\S)+", command)
     line = Text.assemble(margin, first)

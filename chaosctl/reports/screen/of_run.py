@@ -46,16 +46,16 @@ def headline_of(run: StoredRun) -> Headline:
 
 
 def subject_of(run: StoredRun) -> list[str]:
-    """Return ["primary-backup", "mode=asynchronous", "3 nodes", "simulated"]. A known server has its version."""
+    """Return ["primary-backup", "3 nodes", "simulated", "mode=asynchronous"]. A known server has its version."""
     info = run.recording.info
     parts = [f"{info.subject} {run.version_of('system')}".rstrip()]
     if broken := run.experiment.system.broken:
         parts.append(f"broken={broken}")
-    for name, value in info.shown_options.items():
-        parts.append(f"{name}={value if isinstance(value, str) else toml_text(value)}")
     parts.append(f"{len(info.nodes)} {plural(len(info.nodes), 'node')}")
     if not info.setup.is_counterexample:
         parts.append("simulated" if info.setup.is_simulated else "real processes")
+    for name, value in info.shown_options.items():
+        parts.append(f"{name}={value if isinstance(value, str) else toml_text(value)}")
     return list(map(printable, parts))
 
 

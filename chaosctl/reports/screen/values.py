@@ -29,11 +29,6 @@ def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | Thresho
     return bounds_text(bounds, unit, limits)
 
 
-def outage_text(run: StoredRun, outage: OutageEstimate) -> str:
-    """Return the length of one outage."""
-    return measured_text(run, "downtime", downtime_of([outage], Phases.of(run.recording)))
-
-
 def _own_upper_bound(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult) -> float:
     """A threshold does not record this bound, so we look up the value that it has judged."""
     assert run.metrics is not None, "the run has a value"

@@ -1,6 +1,4 @@
-"""The headline, paragraphs and tables that open the report of a run in a terminal.
-
-`screen.py` puts them together for the first screen, `failure.py` for a failed check, and `full.py` for the full report.
+"""The diagrams, paragraphs and tables that follow a screen in a terminal.
 
 Everything is Rich `Text`, never markup, so brackets in a node's output are not interpreted. Colour always comes with a
 symbol or word that says the same.
@@ -8,111 +6,32 @@ symbol or word that says the same.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 
-from rich.console import Console, Group, RenderableType
+from rich.console import Group, RenderableType
 from rich.text import Text
 
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.reports.details.log_quotes import Quotes
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.sequence.trace import step_sentence
 from chaosctl.reports.summary.incidents import comparison_table
-from chaosctl.reports.summary.main_results import CONSISTENCY
-from chaosctl.reports.summary.rows import SummaryRow
-from chaosctl.reports.summary.summary import Summary
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import LEFT_OUT
-from chaosctl.reports.timeline.outline import Line, Outline
 from chaosctl.reports.timeline.steps import StepRow
 from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_text
-from chaosctl.reports.wording.symbols import Symbols, symbols_for
-from chaosctl.support.text import align_left, align_right, printable, shorten, text_width, wrap_words
+from chaosctl.reports.wording.symbols import Symbols
+from chaosctl.support.text import align_left, align_right, printable, text_width, wrap_words
 
 VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "error": "bold red"}
 """The Rich style of each verdict. A run has "error" if it ended without one."""
-
-SCREEN_ROWS = 23
-"""A terminal has 24 rows, and the next prompt takes one."""
 
 # Widths, in characters.
 INDENT = 2
 COLUMN_SPACING = 2
 MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
 MIN_QUOTE_WIDTH = 30
-
-
-# Parts of the opening.
-
-
-def headline(summary: Summary, symbols: Symbols, name: str = "") -> Text:
-    """Return the verdict with the `name` of its run. It is red only if it is unexpected, as even a pass may be."""
-    styled_as = summary.verdict if summary.is_expected else summary.tone
-    style = verdict_style(styled_as, is_expected=summary.is_expected)
-    text = Text()
-    text.append(f"{symbols.verdicts.get(summary.verdict, '!')} {summary.label}", style=style)
-    text.append(f"  {name or summary.name}", style="bold")
-    if summary.tone != "pass":
-        text.append(f"  ({summary.expectation})", style="green" if summary.is_expected else "")
-    return text
-
-
-def with_last_line(report: RenderableType, summary: Summary, console: Console) -> RenderableType:
-    """Return a report that ends with its verdict and damage if it is so long that its top scrolls away."""
-    if fits_screen(report, console):
-        return report
-    last = headline(summary, symbols_for(console.encoding)).append(f"  {summary.main_result}")
-    return Group(report, "", last)
-
-
-def fits_screen(report: RenderableType, console: Console) -> bool:
-    return len(console.render_lines(report, pad=False)) <= SCREEN_ROWS
-
-
-def opening(summary: Summary, symbols: Symbols, width: int, *, is_brief: bool = False) -> Iterator[RenderableType]:
-    """Yield how all reports begin: the verdict, what happened, the answers and other rows, and the reasons.
-
-    `is_brief` is for the report of a failure, which has no metrics, and explains the failed checks further down.
-    """
-    first = headline(summary, symbols)
-    tested = f"    {summary.tested}"
-    if first.cell_len + text_width(tested) <= width:
-        yield first.append(tested)
-    else:
-        yield Group(first, paragraph_of(summary.tested.replace("seed ", "seed\N{NO-BREAK SPACE}"), width))
-    yield ""
-    if summary.verdict == "fail":  # After any other verdict, the list of facts tells the same.
-        yield Group(paragraph_of(summary.sentence, width), "")
-
-    rows, reasons = (summary.main_rows, summary.hints) if is_brief else (summary.rows, summary.reasons)
-    yield from named_rows(rows, symbols, width, is_expected=summary.is_expected)
-    if reasons:
-        yield from ("", *(paragraph_of(reason, width) for reason in reasons))
-    for quotes in summary.quotes:
-        yield from ("", _quotes_block(quotes, width))
-    if summary.doubts:
-        yield from ("", *(paragraph_of(doubt, width, sign="!") for doubt in summary.doubts))
-
-
-def named_rows(rows: Sequence[SummaryRow], symbols: Symbols, width: int, *, is_expected: bool) -> Iterator[Text]:
-    """Lay out names and texts in two columns. Only the row of a threshold repeats the name above it."""
-    column = INDENT + min(width // 3, max(text_width(row.name) for row in rows)) + COLUMN_SPACING
-    previous_name = ""
-    for row in rows:
-        style = verdict_style(row.result, is_expected=is_expected) if row.result else ""
-        is_continued = row.name == previous_name and (row.name == CONSISTENCY or not row.result)
-        label = "" if is_continued else row.name
-        previous_name = row.name
-        name = align_left(f"{symbols.verdicts.get(row.result, ' ')} {label} ", column)
-        text = wrap_text(row.text, width - text_width(name)).replace("\n", "\n" + " " * column)
-        yield Text.assemble((name, style), text, overflow="ignore")
-
-
-def command_lines(commands: Mapping[str, str]) -> list[Text]:
-    """Return a line for each command that there is, after its purpose."""
-    return [unwrapped_line(f"  {purpose}: {command}") for purpose, command in commands.items() if command]
 
 
 def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int | None = None) -> RenderableType:
@@ -122,7 +41,7 @@ def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int | N
 
 
 def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
-    """Lay out the time and text of facts, below an empty line."""
+    """Lay out the time and text of facts."""
     time_width = max((len(time) for time, _ in rows), default=0)
     text_column = INDENT + time_width + COLUMN_SPACING
     lines = []
@@ -130,13 +49,7 @@ def facts_table(rows: Sequence[tuple[str, str]], width: int) -> RenderableType:
         has_command = time == LEFT_OUT  # This row stands for omitted facts, and says how to see them.
         wrapped = text if has_command else wrap_text(text, width - text_column).replace("\n", "\n" + " " * text_column)
         lines.append(unwrapped_line(f"  {time:>{time_width}}  {wrapped}", "dim" if has_command else ""))
-    return Group("", *lines) if lines else Group()
-
-
-def outline_block(outline: Outline, lines: Sequence[Line], symbols: Symbols, width: int) -> RenderableType:
-    """Lay out some lines of an outline beside their lifelines. The heading says if there are more."""
-    count = f"{len(lines)} of {len(outline.lines)} steps" if len(lines) < len(outline.lines) else ""
-    return _narrow_block(outline.diagram, [(line.row, line.text) for line in lines], count, symbols, width)
+    return Group(*lines)
 
 
 def trace_block(trace: Diagram, symbols: Symbols, width: int) -> RenderableType:
@@ -165,19 +78,6 @@ def _narrow_block(
     return Group(*texts)
 
 
-def _quotes_block(quotes: Quotes, width: int) -> RenderableType:
-    """Lay out lines of the logs below their heading, each cut to about two rows."""
-    shown = quotes.in_order()
-    time_width, node_width = max(len(quote.time) for quote in shown), max(len(quote.node) for quote in shown)
-    texts = []
-    for quote in shown:
-        label = f"    {quote.time:>{time_width}}  {quote.node:<{node_width}}  "
-        room = max(MIN_QUOTE_WIDTH, width - len(label))
-        rows = wrap_words(shorten(quote.text, 2 * room - len(quote.repeats)) + quote.repeats, room)
-        texts.append(Text.assemble((label, "dim"), ("\n" + " " * len(label)).join(rows), overflow="ignore"))
-    return Group(paragraph_of(quotes.heading(), width), *texts)
-
-
 def steps_table(steps: Sequence[StepRow], width: int) -> RenderableType:
     """Lay out the faults of a run that applied them one at a time. The first row has the headings."""
     headings, *rows = table_rows(steps, "<<<<", width)
@@ -193,7 +93,7 @@ def fault_details(fault_timeline: FaultTimeline, width: int) -> Iterator[Rendera
 
 
 def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[RenderableType]:
-    """Lay out the expected and the found data below an empty line, if a finding has any."""
+    """Lay out the expected and the found data, if a finding has any."""
     table = comparison_table(run, symbols)
     if not table:
         return []
@@ -202,14 +102,7 @@ def comparison_block(run: StoredRun, symbols: Symbols, width: int) -> list[Rende
     alignments = "<" + ">" * (len(headings) - 2) + "<"
     lines = table_rows([headings, *indented_rows], alignments, width, indent=0, spacing=COLUMN_SPACING + 1)
     lines[0].stylize("bold")
-    return ["", *lines]
-
-
-def verdict_style(verdict: str, *, is_expected: bool) -> str:
-    """Return the style for the verdict of a run or of a check. A failure that the experiment expects is not red."""
-    if is_expected and verdict != "pass":
-        return "bold"
-    return VERDICT_STYLES.get(verdict, "bold")
+    return list(lines)
 
 
 def availability_style(sign: str, symbols: Symbols) -> str:
