@@ -1,8 +1,5 @@
 """Writes the measurements of a run, so that a quantity has the same text wherever a report shows it."""
 
-from chaosctl.analysis.facts.phases import Phases
-from chaosctl.analysis.metrics.downtime import downtime_of
-from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict
