@@ -5,6 +5,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.screen.answer import answer_of, has_tested_nothing
+from chaosctl.reports.screen.baseline import with_baseline
 from chaosctl.reports.screen.blocks import Headline, Screen
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.gate import gate_of
@@ -20,7 +21,7 @@ def screen_of(run: StoredRun) -> Screen:
     """Return the screen of a run with any verdict, or without one. It is built once, for all formats."""
     known: tuple[StoredRun, Screen] | None = run.recording.cache.get(Screen)
     if known is None or known[0] is not run:  # `check` judges one recording twice.
-        known = run.recording.cache[Screen] = run, _build_screen(run)
+        known = run.recording.cache[Screen] = run, with_baseline(_build_screen(run), run)
     return known[1]
 
 

@@ -42,6 +42,13 @@ def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = 
     return _with_unit(f"{_digits(low, unit, limits, math.floor)}–{high_digits}", unit)
 
 
+def median_text(median: float, unit: str, upper_bound: float, limits: Collection[float] = ()) -> str:
+    """Return the median of several runs. If they saw no outage, `upper_bound` is what they could have missed."""
+    if not median:
+        return bounds_text((0, upper_bound), unit, limits)
+    return value_text(median, unit, limits)
+
+
 def _digits(value: float, unit: str, limits: Collection[float], rounding: Rounding) -> str:
     """Return the fewest digits from the usual number on that compare with 0 and each limit as the value does."""
     scale = 100 if unit == "share" else 1
