@@ -18,6 +18,7 @@ from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_perio
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.verdict.checking import skipped_checks
+from chaosctl.analysis.verdict.losses import losses_of
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
@@ -112,7 +113,10 @@ def data_clause(run: StoredRun) -> str:
 
 def _explains_all(run: StoredRun) -> bool:
     """Return whether the causes explain all damage. For a real program, each fault is blamed only for its own part."""
-    return not (run.recording.info.has_real_programs and blame_of(run).earlier)
+    if not run.recording.info.has_real_programs:
+        return True
+    blame = blame_of(run)
+    return not blame.earlier and all(loss.candidates == blame.causes for loss in losses_of(run.recording))
 
 
 def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
