@@ -1,4 +1,4 @@
-"""The first screen of `chaosctl run` has one shape, and a folder reads like pytest."""
+"""`chaosctl run` treats a folder of experiments as pytest treats a folder of tests."""
 
 import json
 import re
@@ -13,9 +13,6 @@ from typer.testing import CliRunner
 
 from chaosctl.cli import run as run_command
 from chaosctl.cli.app import app
-from tests.reports.samples import failed_run
-from tests.reports.shop_runs import FAILED_VERDICT, add_payment, paid_twice
-from tests.reports.terminal.screens import first_screen
 
 CRASH = """
 duration = "1s"
@@ -25,7 +22,7 @@ workload = { rate = 50 }
 faults = [{ kind = "crash", target = "leader", at = "500ms", restart_after = "300ms" }]
 """
 STRICT = 'expect.thresholds = [{ metric = "failover-time", max = "1ms" }, { metric = "availability", min = "50%" }]'
-SCHEMA = Path(__file__).parents[3] / "schemas" / "summary.schema.json"
+SCHEMA = Path(__file__).parents[2] / "schemas" / "summary.schema.json"
 
 
 @pytest.fixture
@@ -42,40 +39,14 @@ def problems_by_suite(file):
     return {suite.get("name"): (int(suite.get("failures")), int(suite.get("errors"))) for suite in suites}
 
 
-@pytest.mark.rows(quick=1)
-@pytest.mark.parametrize("word", ["pass", "fail", "unknown"])
-def test_no_amount_of_text_displaces_the_answers_or_the_next_command(store, word):
-    builder, verdict = failed_run()
-    verdict |= {"verdict": word, "reasons": ["So much went wrong. " * 18 + "Raise the timeout."] * 9}
-
-    text = first_screen(store(builder, verdict, problems={f"n{number}": {"died": 1} for number in range(50)}))
-
-    assert re.match(rf". {word.upper()} .*\n(.*\n){{1,4}}. consistency (.*\n){{1,3}}. downtime ", text)
-    assert "\n  fault " in text, "the harm of the failed check comes with its fault"
-    assert "48 more problems" in text
-    assert "\n  Next: chaosctl report " in "\n".join(text.splitlines()[-4:])
-    assert ("Raise the timeout." in " ".join(text.split())) == (word == "unknown")
-
-
-def test_long_request_keeps_the_message_that_the_fault_hit(store):
-    run = paid_twice()
-    for at_ms in range(200, 240):
-        add_payment(run, at_ms)
-    text = first_screen(store(run, FAILED_VERDICT))
-    assert "(connection reset)" in text
-    assert len(text.splitlines()) < 30
-
-
 @pytest.mark.thorough
 def test_only_a_surprise_gets_its_report_and_ci_gets_one_file(run_folder):
     result = run_folder("--junit", "out/junit.xml", "--html", "--results", "it's a folder")
     assert result.exit_code == 1
-    assert re.match(r"✓ PASS  first  no write lost, no stale read; downtime 0\.\d\d s\n", result.stdout)
-    assert re.findall(r"(?m)^([✓✗]) ([a-z-]+) ", result.stdout) == [("✓", "availability"), ("✗", "failover-time")]
-    assert result.stdout.endswith("3 experiments: 2 as expected, 1 not as expected.\n")
+    assert [name for name in ("first", "strict", "last") if f"/{name}" in result.stdout] == ["strict"]
     assert problems_by_suite("out/junit.xml") == {"first": (0, 0), "strict": (2, 0), "last": (0, 0)}
     assert len(list(Path("it's a folder").glob("*/latest/report.html"))) == 3
-    [command] = re.findall("Next: chaosctl (.*)", result.stdout)
+    [command] = re.findall("chaosctl (report .*)", result.stdout)
     assert "strict" in CliRunner().invoke(app, shlex.split(command)).stdout
 
 

@@ -1,0 +1,55 @@
+"""Reads what reports print, for tests of facts. Only the golden screens in screens/ pin sentences."""
+
+import re
+from math import inf
+
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.reports.screen.layout import screen_text
+from chaosctl.reports.screen.of_run import screen_of
+
+RANGE = re.compile(r"(?P<sign>[<≥] )?(?P<low>-?[\d.]+)(?:–(?P<high>-?[\d.]+))?")
+
+
+def first_screen(run):
+    return screen_text(screen_of(run))
+
+
+def report_of(run, *options, columns=100, encoding="utf-8"):
+    """Return what `chaosctl report` prints for a saved run."""
+    result = CliRunner(encoding, env={"COLUMNS": str(columns)}).invoke(app, ["report", str(run.folder), *options])
+    assert result.exit_code == 0, result.output or result.exception
+    return result.stdout
+
+
+def unwrapped(text):
+    """Return a text without its layout."""
+    return " ".join(text.split())
+
+
+def cell_of(run, metric, heading="whole run"):
+    """Return a cell of the screen's table, or "" if the table has none."""
+    table = screen_of(run).table
+    if table is None:
+        return ""
+    rows = {name: dict(zip(table.headings, cells, strict=True)) for name, *cells in table.rows}
+    return rows.get(metric, {}).get(heading, "")
+
+
+def strip_rows(run, kind):
+    """Return the cells of the strip's rows of one kind, by their label."""
+    return {row.label.strip(): row.cells for row in screen_of(run).strip.rows if row.kind == kind}
+
+
+def range_of(text):
+    """Return the lowest and the highest number that a text such as "< 0.05 s", "≥ 9 ms" or "1–2 s" stands for."""
+    if text == "?":
+        return 0, inf
+    match = RANGE.match(text)
+    number = float(match["low"])
+    if match["sign"] == "< ":
+        return 0, number
+    if match["sign"] == "≥ ":
+        return number, inf
+    return number, float(match["high"] or number)
