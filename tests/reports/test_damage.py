@@ -1,7 +1,6 @@
 """A report states the damage that happened, with its true amount, and no other."""
 
 import tomllib
-from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -9,7 +8,6 @@ import pytest
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.summary.incidents import data_comparison
-from chaosctl.reports.summary.summary import summary_of
 from tests.conftest import EXPERIMENTS, text_of
 from tests.reports.recount import Recount
 
@@ -56,7 +54,7 @@ def test_each_stated_amount_is_what_a_recount_gives(shipped, name):
     recount = Recount(shipped.recording)
     anomalies = found_anomalies(shipped)
     if name in WITHOUT_DAMAGE:
-        assert [anomaly.text for anomaly in anomalies] == ["a protocol invariant was violated, but the data is intact"]
+        assert [anomaly.damage for anomaly in anomalies] == [None]
         return
 
     assert any(anomaly.check for anomaly in anomalies)
@@ -78,24 +76,13 @@ def test_each_stated_amount_is_what_a_recount_gives(shipped, name):
 @pytest.mark.thorough
 def test_money_that_a_duplicate_created_can_be_spent_without_an_overdraft(simulate):
     run = stored(simulate(DUPLICATES))
-    assert [anomaly.text for anomaly in found_anomalies(run)] == [
-        "57 units of money created",
-        "2 of 3 transfers applied twice",
-    ]
+    assert [anomaly.damage.amount for anomaly in found_anomalies(run)] == [50 + 7, 2]
     assert {row.name: row.difference for row in data_comparison(run).rows if row.is_wrong} == {
         "a1 on n2": 50,
         "a3 on n2": 7,
         "total": 57,
     }
     assert {run.verdict.checks[name].incident.text for name in run.verdict.violated} == {"transfer c1-1"}
-
-
-@pytest.mark.thorough
-def test_expected_damage_has_no_tick_but_its_absence_has_one(simulate):
-    thresholds = 'expect.thresholds=["stale-reads >= 1%", "lost-writes <= 0"]'
-    rows = summary_of(stored(simulate("primary-backup/local-reads", overrides=[thresholds]))).rows
-    marks = {row.name: row.result for row in rows}
-    assert (marks["stale-reads"], marks["lost-writes"]) == ("", "pass")
 
 
 @pytest.mark.thorough
@@ -113,14 +100,3 @@ def test_only_a_transfer_that_lacks_a_commit_stays_partially_committed(simulate,
     lag = simulate(experiment).finished.metrics.find("convergence-time")
     assert lag.is_lower_bound == is_partial
     assert (lag.value > 0.2) == is_partial  # The crashed node is down for 0.2 s.
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("experiment", "denial"),
-    [("two-phase-commit/heuristic-commit", "hit no transaction"), ("eventual/volatile-hints", "may be lost")],
-)
-def test_damage_is_told_in_one_block_that_no_row_contradicts(simulate, experiment, denial):
-    rows = summary_of(stored(simulate(experiment))).rows
-    assert not any(denial in row.text for row in rows)
-    assert [name for name, _ in groupby(row.name for row in rows)][:3] == ["consistency", "fault", "downtime"]

@@ -5,8 +5,9 @@ import re
 import pytest
 
 from chaosctl.reports.details.failed_requests import costly_default, reasons_by_phase
-from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.timeline.facts import facts_of
+from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
+from tests.reports.printed import report_of, unwrapped
 
 pytestmark = pytest.mark.thorough
 
@@ -29,32 +30,15 @@ def experiment(system, *faults, duration="2s"):
     ],
 )
 def test_only_a_failed_handover_is_reported(simulated, fault, has_failed):
-    summary = summary_of(simulated(experiment('pattern = "raft", nodes = 3', N1_STANDS, N3_STANDS, fault)))
-    sentence = 'The leadership transfer at 1.000 s failed: n3 did not become leader after the command "campaign".'
-    assert summary.reasons == ([sentence] if has_failed else [])
-
-
-def test_no_failover_is_missed_while_the_leader_keeps_its_quorum(simulated):
-    everyone = '["n1", "n2", "n3", "n4", "n5"]'
-    roles = f'acceptor = ["n1", "n2", "n3"], proposer = {everyone}, store = {everyone}'
-    partition = 'kind = "partition", groups = [["n1", "n2"], ["rest"]], at = "0.8s", duration = "0.8s"'
-    summary = summary_of(simulated(experiment(f'pattern = "multi-paxos", nodes = 5, roles = {{ {roles} }}', partition)))
-    assert "n2 (leader)" in summary.sentence
-    assert not summary.reasons
-
-
-def test_a_late_failover_is_not_denied(simulated):
-    crash = 'kind = "crash", target = "n1", at = "0.5s", restart_after = "0.5s"'
-    promotion = 'kind = "operator", command = "promote", target = "n2", at = "1.5s"'
-    [reason] = summary_of(simulated(experiment('pattern = "primary-backup"', crash, promotion))).reasons
-    assert reason.startswith("n1 could not be replaced from 0.500 s to 1.000 s.")
+    run = simulated(experiment('pattern = "raft", nodes = 3', N1_STANDS, N3_STANDS, fault))
+    assert any("transfer" in fact.text for fact in facts_of(run)) == has_failed
 
 
 @pytest.mark.parametrize("system", ['"primary-backup"', '"leader-workers", options.failover = "manual"'])
 def test_the_fault_that_a_standby_waits_for_promotes_it(simulated, system):
     crash = 'kind = "crash", target = "leader", at = "0.5s"'
-    [reason] = summary_of(simulated(experiment(f"pattern = {system}", crash))).reasons
-    promotion = re.search(r"\{ (.*) \}", reason)[1] + ', at = "1s"'
+    report = unwrapped(report_of(simulated(experiment(f"pattern = {system}", crash)), "--all"))
+    promotion = re.search(r'\{ (kind = "operator".*?) \}', report)[1] + ', at = "1s"'
     run = simulated(experiment(f"pattern = {system}", crash, promotion))
     assert run.metrics.find("failover-time").value == pytest.approx(0.5, abs=0.1)
 
@@ -63,7 +47,7 @@ def test_rolling_restart_names_the_node_whose_restart_caused_the_downtime(simula
     n2_stands = N1_STANDS.replace("n1", "n2")
     rolling = 'kind = "crash", target = "each", at = "0.5s", every = "0.6s", restart_after = "0.3s"'
     run = simulated(experiment('pattern = "raft", nodes = 3', n2_stands, rolling, duration="2.3s"))
-    assert "after crash on n2 at 1.100 s" in summary_of(run).downtime.value
+    assert [list(fault.row.targets) for fault in faults_behind_downtime(run.recording)] == [["n2"]]
 
 
 def test_a_node_that_another_crash_keeps_down_is_not_drawn_as_restarted(simulated):
@@ -82,7 +66,7 @@ def test_default_timeout_is_not_blamed_for_a_partition(simulated):
 
 def test_a_fault_is_listed_after_the_event_that_triggers_it(simulated):
     crash = 'kind = "crash", target = "leader", when = { event = "became_leader" }, restart_after = "0.3s"'
-    facts = summary_of(simulated(experiment('pattern = "raft", nodes = 3', crash, duration="1s"))).facts
+    facts = facts_of(simulated(experiment('pattern = "raft", nodes = 3', crash, duration="1s")))
     first, second, *_ = (fact for fact in facts if fact.nodes)
     assert (first.kind, second.kind, first.time_ns) == ("leads", "fault", second.time_ns)
 
@@ -90,10 +74,8 @@ def test_a_fault_is_listed_after_the_event_that_triggers_it(simulated):
 def test_a_promoted_backup_is_not_called_the_leader_before_its_promotion(simulated):
     crash = 'kind = "crash", target = "n1", at = "0.5s"'
     promotion = 'kind = "operator", command = "promote", target = "n2", at = "1s"'
-    assert (
-        '"promote" to n2, '
-        in summary_of(simulated(experiment('pattern = "primary-backup"', crash, promotion))).sentence
-    )
+    facts = facts_of(simulated(experiment('pattern = "primary-backup"', crash, promotion)))
+    assert not any("n2 (leader)" in fact.text for fact in facts)
 
 
 @pytest.mark.parametrize(("pattern", "role"), [("outbox", "participant"), ("orders", "stock")])
@@ -103,14 +85,6 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
             experiment(f'pattern = "{pattern}"', f'kind = "crash", {target}, at = "1s", duration = "0.2s"')
         )
 
-    [doubt] = summary_of(run_with(f'target = "{role}"')).doubts
-    assert "stopped the whole cluster" in doubt
-    run = run_with(re.search(r"write (.*)\.$", doubt)[1])
+    report = unwrapped(report_of(run_with(f'target = "{role}"'), "--all"))
+    run = run_with(re.search(r"write (target = \S+?)\.? ", report)[1])
     assert len(run.recording.faults[0].targets) == 1
-    assert not summary_of(run).doubts
-
-
-def test_a_short_outline_has_the_failover_after_each_crash(simulated):
-    crashes = [f'kind = "crash", target = "leader", at = "{at}"' for at in ("0.6s", "1.3s")]
-    outline = summary_of(simulated(experiment('pattern = "raft-election", nodes = 5', *crashes))).outline
-    assert sum("becomes leader" in line.text for line in outline.shortened(6)) == 2

@@ -3,23 +3,20 @@
 Each test builds the recording of a service by hand, with times in milliseconds, and lets chaosctl judge it.
 """
 
-import io
 import re
 
 import msgspec
 import pytest
-from rich.console import Console
 
 from chaosctl.analysis.metrics import measure_all
 from chaosctl.analysis.verdict.decide import judge
 from chaosctl.experiment.guarantees import promised_checks
 from chaosctl.experiment.model import ExpectTable
+from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.evidence import explain_checks
-from chaosctl.reports.html import page
-from chaosctl.reports.summary.summary import summary_of
-from chaosctl.reports.terminal import screen
+from chaosctl.reports.screen.of_run import screen_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
+from tests.reports.printed import report_of, unwrapped
 
 END_MS = 60_000
 FINAL_MS = END_MS + 60_000
@@ -56,8 +53,20 @@ def history(builder, text):
     return builder
 
 
-def reasons(run):
-    return " ".join(summary_of(run).reasons + summary_of(run).doubts)
+def all_text(run):
+    return unwrapped(report_of(run, "--all"))
+
+
+def names(faults):
+    return [fault.row.name for fault in faults]
+
+
+def suspects_by_anomaly(run):
+    """Return the names of the faults that may have caused each kind of anomaly, with the gravest kind first."""
+    return [
+        (anomaly.counted_as, [name for cause in anomaly.causes for name in names(cause.faults)])
+        for anomaly in found_anomalies(run)
+    ]
 
 
 WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
@@ -74,12 +83,9 @@ def with_faults(builder, **crash_keys):
 @pytest.mark.thorough
 def test_lost_writes_come_before_the_stale_read(judged):
     run = judged(with_faults(history(service(), LOST_IN_PARTITION)))
-    summary = summary_of(run)
-    assert summary.reasons[0].endswith("1 acknowledged write is lost. n1 acknowledged it during split.")
-    assert summary.reasons[1] == "Also failed: linearizable"
-    assert "1 acknowledged write lost" in summary.consistency.value
-    assert summary.fault.value.startswith("split: ")
-    assert summary.rows[0].value in page.render(run)
+    assert suspects_by_anomaly(run)[0] == ("lost-writes", ["split"])
+    assert found_anomalies(run)[0].damage.amount == 1
+    assert [line.name for line in screen_of(run).gate if line.result == "fail"] == ["durability", "linearizable"]
 
 
 def test_a_fault_is_not_blamed_for_a_write_that_another_may_have_lost(judged):
@@ -87,14 +93,15 @@ def test_a_fault_is_not_blamed_for_a_write_that_another_may_have_lost(judged):
     history(builder, LOST_IN_PARTITION)
     for node in NODES:
         builder.call(FINAL_MS + 1000, 5, node=node, f="read", value=[1, None], final=True)
-    sentence = summary_of(judged(with_faults(builder))).sentence
-    assert re.search(r"so at least 1 acknowledged write was lost \((at least )?2 in the whole run\)", sentence)
+    run = judged(with_faults(builder))
+    assert found_anomalies(run)[0].damage.amount == 2
+    assert not re.search(", so (at least )?2 ", screen_of(run).answer)
 
 
-@pytest.mark.parametrize(("written_ms", "sentence"), [(FINAL_MS - 100, None), (5000, "write is lost on n2.")])
-def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, written_ms, sentence):
+@pytest.mark.parametrize(("written_ms", "is_lost"), [(FINAL_MS - 100, False), (5000, True)])
+def test_a_replica_that_lags_has_lost_nothing_unless_it_stays_behind(judged, written_ms, is_lost):
     run = judged(history(service(), f"100 n1 w1; {written_ms} n1 w2; end n1 r2; end n2 r1"))
-    assert (sentence in reasons(run)) if sentence else ("lost" not in reasons(run))
+    assert ("lost-writes" in dict(suspects_by_anomaly(run))) == is_lost
 
 
 @pytest.mark.rows(quick=6)
@@ -112,10 +119,8 @@ def test_a_write_that_the_only_leader_has_is_missing_on_a_replica_and_not_lost(j
             builder.call(FINAL_MS, 5, node=node, f="read", value=value, final=True)
 
     run = judged(builder, {"key-value": "linearizable", "g-set": "set-full", "g-counter": "counter-bounds"}[workload])
-    consistency = summary_of(run).consistency
-    effect = "lost" if is_lost else "on the leader, but missing on n2"
-    assert consistency.result == "fail"
-    assert consistency.value.removeprefix("at least ").startswith(f"1 acknowledged write {effect}")
+    damage = found_anomalies(run)[0].damage
+    assert (run.verdict.verdict, damage.amount, damage.effect == "lost") == ("fail", 1, is_lost)
     assert run.metrics.find("lost-writes").value == int(is_lost)
 
 
@@ -123,9 +128,9 @@ def test_a_message_that_came_twice_is_the_first_answer(judged):
     builder = service("queue").call(100, 5, f="enqueue", value=1)
     for at_ms, value in [(200, 1), (300, 1), (400, None)]:
         builder.call(at_ms, 5, f="dequeue", value=value)
-    summary = summary_of(judged(builder))
-    assert summary.consistency.value.startswith("1 message delivered more than once")
-    assert "set a promise in [expect]: at-least-once, " in summary.reasons[-1]
+    run = judged(builder)
+    assert found_anomalies(run)[0].damage.amount == 1
+    assert "at-least-once" in all_text(run)
 
 
 @pytest.mark.thorough
@@ -142,7 +147,7 @@ def test_a_message_that_came_twice_is_the_first_answer(judged):
 )
 def test_a_failure_names_the_promises_that_the_file_may_still_set(judged, info, promises):
     run = judged(with_faults(history(service(**info), ONLY_STALE)))
-    assert summary_of(run).reasons[-1] == f"If this is by design, set a promise in [expect]: {promises}."
+    assert f": {promises}." in all_text(run)
 
 
 @pytest.mark.thorough
@@ -155,7 +160,7 @@ def test_no_promise_is_named_for_a_lost_write(judged, operations):
     builder = service(leader_event="became_leader").event(1, "n1", "became_leader", term=1)
     run = judged(with_faults(history(builder, operations)))
     assert run.verdict.verdict == "fail"
-    assert "promise" not in reasons(run)
+    assert "no-durability" not in all_text(run)
 
 
 @pytest.mark.parametrize(("counted_as", "is_named"), [(["lost-writes"], False), ([], True)])
@@ -163,7 +168,7 @@ def test_no_promise_is_named_for_a_loss_that_only_a_check_has_seen(store, counte
     damage = {"amount": 1, "unit": "message", "effect": "gone", "counted_as": counted_as}
     check = {"result": "fail", "why": "So.", "damage": [damage]}
     verdict = {"verdict": "fail", "as_expected": False, "checks": {"total-queue": check}}
-    assert ("promise" in reasons(store(service("queue"), verdict))) == is_named
+    assert ("no-durability" in all_text(store(service("queue"), verdict))) == is_named
 
 
 @pytest.mark.rows(quick=1)
@@ -198,32 +203,14 @@ def test_an_allowed_loss_excuses_no_other_anomaly_of_its_key(judged, operations)
 
 
 @pytest.mark.parametrize(
-    ("changes", "cause"),
+    ("reads", "suspects"),
     [
-        (["emptied", "renamed-back", "restored"], "the directory was not fsynced"),
-        (["removed", "restored"], "the directory was not fsynced"),
-        (["restored", "emptied"], "the content was not fsynced"),
-        (["removed"], "both the file and its directory"),
+        ("500 n1 1; 600 n2 1; 700 n1 0; 800 n2 0", []),
+        ("500 n1 1; 600 n2 0; 2500 n1 1; 5000 n1 0", ["crash-all"]),  # n2 was only behind.
+        ("1500 n1 1; 1600 n2 0; 2500 n2 0; 5000 n2 0; 5100 n1 1", ["split"]),  # They have diverged.
     ],
 )
-def test_the_missing_fsync_is_named(judged, changes, cause):
-    builder = with_faults(history(service(), LOST_IN_CRASH), disk="lose-unsynced")
-    for how in changes:
-        builder.event(4300, "n1", "file_reverted", role="runner", file=how, how=how)
-    text = reasons(judged(builder))
-    assert cause in text
-    assert text.count("The power cut") == 1
-
-
-@pytest.mark.parametrize(
-    ("reads", "blame", "advice"),
-    [
-        ("500 n1 1; 600 n2 1; 700 n1 0; 800 n2 0", "before any fault.", ""),
-        ("500 n1 1; 600 n2 0; 2500 n1 1; 5000 n1 0", "after crash-all.", ""),  # n2 was only behind.
-        ("1500 n1 1; 1600 n2 0; 2500 n2 0; 5000 n2 0; 5100 n1 1", "after split.", "`settle`"),  # They have diverged.
-    ],
-)
-def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, advice):
+def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, suspects):
     builder = service("g-set").call(100, 5, f="add", value=1)
     last = {}
     for read in reads.split(";"):
@@ -234,46 +221,31 @@ def test_the_blamed_fault_began_before_the_loss_was_seen(judged, reads, blame, a
         builder.call(FINAL_MS + 10 * number, 5, node=node, value=last[node], final=True)
 
     run = judged(with_faults(builder))
-    check = run.verdict.checks["set-full"]
-    assert check.why.endswith(f"The anomaly appeared {blame}")
-    assert any("was killed" in evidence.text for evidence in check.evidence) == ("crash" in blame)
-    assert [word for word in ("promise", "`settle`") if word in reasons(run)] == [advice] * bool(advice)
-
-
-def test_the_first_screen_names_the_blamed_one_of_many_steps(judged):
-    builder = service("g-counter", waits_for_recovery=True).call(100, 5, f="add", value=1).call(2300, 5, value=0)
-    for number in range(1, 30):
-        builder.fault(1000 * number, 1000 * number + 200, "pause", name=f"pause-{number}", targets=["n1"])
-        builder.event(1000 * number + 500, "", "step_ended", "runner", fault=f"pause-{number}", has_recovered=True)
-    run = judged(builder.call(FINAL_MS, 5, value=1, final=True))
-    output = io.StringIO()
-    screen.render(run, Console(file=output, width=100))
-    assert "pause-2: n1 is paused" in output.getvalue()
-    assert "pause-20" not in output.getvalue()
+    assert suspects_by_anomaly(run)[0][1] == suspects
 
 
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("is_slow", "sentence"),
+    ("is_slow", "is_told"),
     [
-        (lambda at_ms, _node: at_ms > 4000, "But latency stayed high after crash-all: the median was 352 ms"),
-        (lambda at_ms, _node: at_ms > 1000, "But latency stayed high after split:"),
-        (lambda at_ms, node: at_ms > 4000 and node == "n2", "But latency at n2 stayed high after crash-all:"),
-        (lambda at_ms, _node: 1000 < at_ms < 20_000, None),  # It took long, but it recovered.
+        (lambda at_ms, _node: at_ms > 4000, True),
+        (lambda at_ms, _node: at_ms > 1000, True),
+        (lambda at_ms, node: at_ms > 4000 and node == "n2", True),
+        (lambda at_ms, _node: 1000 < at_ms < 20_000, False),  # It took long, but it recovered.
     ],
 )
-def test_a_pass_tells_of_latency_that_stays_high(judged, is_slow, sentence):
+def test_a_pass_tells_of_latency_that_stays_high(judged, is_slow, is_told):
     builder = service("echo")
     for at_ms in range(0, 40_000, 20):
         node = "n2" if at_ms % 60 == 0 else "n1"
         builder.call(at_ms, 352 if is_slow(at_ms, node) else 2, node=node, f="echo", value="a")
     run = judged(with_faults(builder))
     assert run.verdict.verdict == "pass"
-    assert (sentence in reasons(run)) if sentence else ("latency" not in reasons(run))
+    assert any("352 ms" in note.text for note in screen_of(run).notes) == is_told
 
 
-def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(judged):
+def test_a_failed_restart_blames_its_step(judged):
     builder = service("echo", waits_for_recovery=True).call(100, 5, f="echo", value="a")
     for number in range(1, 11):
         builder.fault(1000 * number, 1000 * number + 200, "crash", name=f"crash-{number}", targets=list(NODES))
@@ -281,46 +253,28 @@ def test_a_failed_restart_blames_its_step_and_the_page_folds_the_harmless_ones(j
     for node in NODES:
         builder.event(10_300, node, "exited", "runner", status=2, expected=False, was_starting=True, incarnation=10)
     run = judged(builder, "progress")
-    assert "n2 exited too. The last fault was crash-10." in reasons(run)
-    assert summary_of(run).fault.value.startswith("crash-10: ")
-    assert "8 earlier faults" in page.render(run)
+    assert names(blame_of(run).causes) == ["crash-10"]
 
 
 def test_a_later_harmless_fault_does_not_take_the_blame_for_a_crash(judged):
     builder = history(service(), "100 n1 w1; 900 n1 w2; 2000 n1 r1; 2100 n2 r1; end n1 r1; end n2 r1")
     builder.fault(200, 300, "pause", name="earlier", targets=["n2"]).fault(1000, 1200, targets=list(NODES))
-    summary = summary_of(judged(builder.fault(1500, 1600, "pause", name="later", targets=["n2"])))
-    assert [summary.fault.text.count(word) for word in ("earlier", "crash", "later", "not proven")] == [1, 1, 1, 1]
-    assert not blame_of(summary.run).causes
-
-
-def test_a_threshold_that_was_missed_before_the_fault_does_not_blame_it(store):
-    builder = RunBuilder().call(100, 50).call(1100, 50).fault(1000, 2000, targets=["n1"])
-    missed = {"metric": "latency-p50", "max": 10, "value": 50, "result": "fail"}
-    assert "n1" not in summary_of(store(builder, {"verdict": "fail", "thresholds": [missed]})).fault.text
+    blame = blame_of(judged(builder.fault(1500, 1600, "pause", name="later", targets=["n2"])))
+    assert (names(blame.causes), names(blame.earlier)) == ([], ["earlier", "crash", "later"])
 
 
 STALE_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1"
 ALL_GONE = "5000 n1 r; 5100 n2 r; end n1 r; end n2 r"
 
 
-def answers(run):
-    """Return the harm and the names of its faults, as the first screen has them."""
-    rows = [row for row in summary_of(run).rows if row.name in ("consistency", "fault")]
-    return [re.findall(r"([\w-]+): ", row.value) if row.name == "fault" else row.value.split()[-1] for row in rows]
-
-
 @pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("later", ["2500 n1 r2", "2500 n1 w3; 2600 n2 r3"], ids=["read again", "overwritten"])
 def test_a_stale_read_does_not_date_a_loss(judged, later):
     run = judged(with_faults(history(service(), f"{STALE_IN_PARTITION}; {later}; {ALL_GONE}")))
-    assert answers(run) == ["lost", ["crash-all"], "stale", ["split"]]
-    evidence = {each.name: " ".join(each.lines()) for each in explain_checks(run)}
-    assert "n1 served a read without it at 5.005 s" in evidence["lost-writes"]
-    assert "n2 served a read without it at 1.305 s" in evidence["stale-reads"]
+    assert suspects_by_anomaly(run) == [("lost-writes", ["crash-all"]), ("stale-reads", ["split"])]
 
 
 def test_a_loss_that_no_read_can_date_has_candidates(judged):
     run = judged(with_faults(history(service(), "100 n1 w1; 200 n2 r1; end n1 r; end n2 r")))
-    assert answers(run)[-1] == ["split", "crash-all"]
-    assert summary_of(run).fault.note == "cause not proven"
+    assert suspects_by_anomaly(run)[0] == ("lost-writes", ["split", "crash-all"])
+    assert not blame_of(run).causes

@@ -2,6 +2,7 @@
 
 import json
 import tomllib
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -11,8 +12,8 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.details.blame import Acquittal, blame_of
+from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.support.errors import BadInput, ExitCode
 from tests.conftest import EXPERIMENTS, first_of_each_pattern, text_of
 
@@ -34,6 +35,14 @@ def names(faults):
     return [fault.row.name for fault in faults]
 
 
+def claims_a_cause(run):
+    return ", so " in screen_of(run).answer
+
+
+def offers_to_shrink(run):
+    return any(command.text.startswith("chaosctl shrink ") for command in screen_of(run).commands)
+
+
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", first_of_each_pattern(BROKEN))
 def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, shipped, name):
@@ -44,15 +53,18 @@ def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, s
 
 @pytest.mark.thorough
 def test_only_the_needed_fault_is_followed_by_so(proven):
-    summary = summary_of(proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent"))))
-    assert summary.sentence == 'n2 crashed before sending "delivered", so 1 transfer was applied twice.'
-    assert summary.fault.note == "not needed: the failure also happens without it"
+    run = proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent")))
+    causes, earlier, acquittal = blame_of(run)
+    assert (names(causes), names(earlier), acquittal) == (["crash"], ["harmless"], Acquittal.EACH)
+    assert claims_a_cause(run)
+    assert "n3" not in screen_of(run).answer
 
 
-def test_a_failure_that_needs_no_fault_says_so(proven):
-    summary = summary_of(proven("paxos/own-value", with_faults(HARMLESS)))
-    assert summary.sentence == "2 values were chosen for slot 0, and the run also fails without any fault."
-    assert not summary.shrink_command
+def test_a_failure_that_needs_no_fault_blames_none(proven):
+    run = proven("paxos/own-value", with_faults(HARMLESS))
+    assert blame_of(run).acquittal is Acquittal.ALL
+    assert not claims_a_cause(run)
+    assert not offers_to_shrink(run)
 
 
 @pytest.mark.thorough
@@ -62,11 +74,11 @@ def test_each_of_several_needed_faults_is_a_cause(proven):
     assert names(blame.causes) == ["drop-n1-to-n3", "delay-accept-of-n1"]
 
 
-def test_faults_of_which_either_is_enough_are_followed_by_then(proven):
+def test_faults_of_which_either_is_enough_are_no_causes(proven):
     [loss] = faults_of("quorum-register/local-timestamp")
     run = proven("quorum-register/local-timestamp", with_faults(loss, loss | {"name": "again"}))
     assert not blame_of(run).causes
-    assert " so " not in summary_of(run).sentence
+    assert not claims_a_cause(run)
 
 
 @pytest.mark.thorough
@@ -80,15 +92,15 @@ def test_a_fault_does_not_become_the_cause_because_the_needed_one_follows_it(pro
 def test_a_fault_after_the_damage_is_not_named(simulated):
     late = '\n[[faults]]\nkind = "pause"\ntarget = "n3"\nat = "900ms"\nduration = "2ms"\n'
     run = simulated(text_of("outbox/not-idempotent") + late)
-    assert "paused" not in summary_of(run).fault.text
+    assert names(blame_of(run).earlier) == ["crash"]
 
 
 def test_without_control_runs_a_failure_has_no_cause_and_offers_to_shrink(proven):
     pauses = [HARMLESS | {"name": f"pause-{number}", "at": f"{3 * number}ms"} for number in range(6)]
     run = proven("outbox/not-idempotent", with_faults(*pauses, *faults_of("outbox/not-idempotent")), "expect={}")
     assert not run.controls
-    assert " so " not in summary_of(run).sentence
-    assert summary_of(run).shrink_command.startswith("chaosctl shrink --seed ")
+    assert not claims_a_cause(run)
+    assert offers_to_shrink(run)
 
 
 SLOW = """
@@ -103,12 +115,10 @@ faults = [{ kind = "delay", target = "n1", amount = "20ms", at = "200ms", durati
 
 
 @pytest.mark.rows(quick=1)
-@pytest.mark.parametrize(
-    ("limit", "words"), [("15ms", ", so latency-p50 "), ("0.1ms", ", and the run also fails without any fault.")]
-)
-def test_a_missed_threshold_is_compared_in_the_same_interval_without_the_fault(proven, limit, words):
+@pytest.mark.parametrize(("limit", "causes"), [("15ms", ["delay"]), ("0.1ms", [])])
+def test_a_missed_threshold_is_compared_in_the_same_interval_without_the_fault(proven, limit, causes):
     run = proven(SLOW, f'expect.thresholds=["latency-p50 <= {limit} during faults"]')
-    assert words in summary_of(run).sentence
+    assert names(blame_of(run).causes) == causes
 
 
 @pytest.mark.thorough
@@ -126,4 +136,5 @@ def test_ctrl_c_during_a_control_run_keeps_the_failure_without_a_cause(monkeypat
     monkeypatch.setattr("chaosctl.runner.causes.simulate_once", Mock(side_effect=KeyboardInterrupt))
     result = CliRunner().invoke(app, ["run", "--simulate", "outbox/not-idempotent"])
     assert result.exit_code == ExitCode.INTERRUPTED
-    assert "cause not proven" in " ".join(result.stdout.split())
+    run = read_run(Path("results/outbox-not-idempotent/latest").resolve())
+    assert (run.verdict.verdict, blame_of(run).causes) == ("fail", ())
