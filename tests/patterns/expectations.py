@@ -39,7 +39,7 @@ class Expectations:
     node_loss: NodeLoss | None = None
     """None if no member describes the pattern. Its downtime is then not compared."""
     cost: str = ""
-    """Words that show what the design costs."""
+    """The metric in the screen's table that shows what the design costs."""
     verdicts: dict[str, str] = field(default_factory=dict)
     """By condition, where it is not "pass": "fail" by design, or "unknown" if the fault cannot affect the pattern."""
     loses_writes_under: tuple[str, ...] = ()
@@ -171,19 +171,19 @@ EXPECTATIONS = {
         latencies_ms={"transfer": WORK_THEN_VOTES, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("asked", "voted_no", "committed", "aborted"),
-        cost="rows locked in doubt",
+        cost="in-doubt-time",
     ),
     "tcc": Expectations(
         latencies_ms={"transfer": STEP_BY_STEP, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("committed", "aborted", "empty_rollback"),
-        cost="money reserved",
+        cost="in-doubt-time",
     ),
     "saga": Expectations(
         latencies_ms={"transfer": STEP_BY_STEP, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
         rare_events=("committed", "empty_rollback"),
-        cost="partially committed",
+        cost="convergence-time",
     ),
     "transactional-message": Expectations(
         # Like outbox, it answers when the payer's node has committed.
@@ -192,13 +192,13 @@ EXPECTATIONS = {
         # Without its broker, it serves the audits, and the half of the transfers that is local.
         node_loss=NodeLoss.HALF_SERVED,
         rare_events=("committed", "aborted", "checked", "message_done"),
-        cost="partially committed",
+        cost="convergence-time",
     ),
     "outbox": Expectations(
         latencies_ms={"transfer": LOCAL_WRITE, "audit": {CLIENT}},
         node_loss=NodeLoss.LATE_DELIVERY,
         rare_events=("committed", "message_done", "parked", "reconciled"),
-        cost="partially committed",
+        cost="convergence-time",
     ),
 }
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.analysis.metrics.run_builder import MS
 from tests.conftest import EXPERIMENTS, HERE, text_of
+from tests.reports.printed import range_of
 
 BUILT_IN = [
     name
@@ -135,9 +136,7 @@ class Files:
             return
         # A response to an earlier request may still arrive in an outage.
         answers = [call["end"] for call in calls if call.get("is_in_time") and call["time"] >= time]
-        numbers_ns = [float(number) * 1000 * MS for number in re.findall(r"[\d.]+", length)]
-        low = numbers_ns[0]
-        high = float("inf") if length.startswith("at least") else numbers_ns[-1]
+        low, high = (seconds * 1000 * MS for seconds in range_of(length))
         rounding_ns = 5 * MS  # The length is shown in hundredths of a second.
         next_answer = min((answer for answer in answers if answer > time), default=self.info["end_ns"])
         assert low <= next_answer - time + rounding_ns, "no answer interrupts it"

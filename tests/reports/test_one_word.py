@@ -1,18 +1,16 @@
 """One screen uses one word for one thing, so that a reader never wonders whether two words mean two nodes."""
 
-import io
 import re
 
 import pytest
-from rich.console import Console
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.library import built_in_file, experiment_names
 from chaosctl.experiment.load import load_file
 from chaosctl.patterns import PATTERNS
-from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.catalogue import catalogue
+from tests.reports.printed import report_of
 from tests.reports.run_files import BUILT_IN
 
 SYNONYMS = [
@@ -40,10 +38,7 @@ def mixed_words(text):
 @pytest.mark.rows(ci={"name": IN_CI})
 @pytest.mark.parametrize("name", BUILT_IN)
 def test_reports_of_a_built_in_experiment_use_one_word_for_one_thing(shipped):
-    console = Console(file=io.StringIO(), width=120)
-    screen.render(shipped, console)
-    full.render(shipped, console, show_all=True)
-    text = f"{shipped.experiment.description}\n{console.file.getvalue()}"
+    text = f"{shipped.experiment.description}\n{report_of(shipped, '--all')}"
     assert not mixed_words(text), text
 
 

@@ -6,22 +6,19 @@ IDs of requests. An exchange is a group of messages on one connection, here a tr
 Times are in milliseconds.
 """
 
-import io
 import json
 import re
 
 import pytest
-from rich.console import Console
 
 from chaosctl.analysis.facts.request_flow import request_flow
-from chaosctl.reports.ci import markdown
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.diagram import ROWS
 from chaosctl.reports.sequence.request import diagram_of_request
 from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.text import diagram_lines
-from chaosctl.reports.terminal import full
 from chaosctl.reports.wording.symbols import ASCII
+from tests.reports.printed import report_of
 from tests.reports.samples import HOSTILE_TEXT
 from tests.reports.shop_runs import FAILED_VERDICT, add_payment, paid_twice, shop
 
@@ -83,10 +80,6 @@ def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
 
 def test_every_report_of_a_failed_run_shows_the_request(store):
     run = store(paid_twice(), FAILED_VERDICT)
-    screen = io.StringIO()
-    full.render(run, Console(file=screen, width=80))
-    for report in (screen.getvalue(), markdown.render(run), page.render(run)):
+    for report in (report_of(run), page.render(run)):
         assert "(connection reset)" in report
-        assert "--from 100ms --to 131ms" in report
-        assert "none active" not in report
         assert "INSERT others" not in report

@@ -1,22 +1,20 @@
 """Each operation that availability counts as unserved has a reason, and the reports give it."""
 
-import io
 from string import ascii_lowercase
 
 import pytest
-from rich.console import Console
 
 from chaosctl.analysis.metrics.failed_requests import MAX_DISTINCT_ERRORS, failure_reasons
 from chaosctl.node.messages import TimerSetting
 from chaosctl.patterns import PATTERNS
-from chaosctl.reports.ci import document, markdown
+from chaosctl.reports.ci import document
 from chaosctl.reports.details.failed_requests import costly_default, failed_requests_tables
 from chaosctl.reports.html import page
-from chaosctl.reports.terminal import full, screen
 from chaosctl.runner.workloads.operation_log import outcome_of
 from chaosctl.runner.workloads.workload import Invocation
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.patterns.expectations import REFUSALS_BY_STATE
+from tests.reports.printed import report_of
 
 TROUBLED = """
 name = "troubled"
@@ -64,12 +62,6 @@ def main_reason(run) -> str:
     return failed_requests_tables(run)[0].rows[0][2]
 
 
-def printed(render, run) -> str:
-    output = io.StringIO()
-    render(run, Console(file=output, width=200))
-    return output.getvalue()
-
-
 @pytest.mark.rows(ci=2)
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", [name for name in PATTERNS if name != "failure-detector"])  # It has no clients.
@@ -97,11 +89,8 @@ def test_a_follower_that_refuses_for_a_silent_leader_names_its_timer(simulate, p
 @pytest.mark.thorough
 def test_every_report_names_the_timer_that_the_file_never_mentions(simulated):
     run = simulated(SLOW_LEADER)
-    counts = [reason["operations"] for reason in document.as_json(run)["unserved"]["all"]]
-    sentence = f"{counts[0]} operations hit the default request_timeout, 900 ms"
-    reports = [printed(full.render, run), markdown.render(run).replace("\\", ""), page.render(run)]
-    assert all(sentence in " ".join(report.split()) for report in [printed(screen.render, run), *reports])
-    assert all("not applied in time" in report for report in reports)
+    assert document.as_json(run)["unserved"]["all"][0]["option"] == "request_timeout"
+    assert all("request_timeout" in report for report in (report_of(run, "--all"), page.render(run)))
 
 
 @pytest.mark.thorough
@@ -165,7 +154,7 @@ def test_errors_of_an_untrusted_node_stay_few_short_and_harmless(store):
     reasons = failure_reasons(run.recording, "all")
     assert [reason.operations for reason in reasons] == [52 - 2 * MAX_DISTINCT_ERRORS] + [2] * MAX_DISTINCT_ERRORS
     assert len(main_reason(run)) < 500
-    assert "\x1b" not in printed(full.render, run)
+    assert "\x1b" not in report_of(run, "--all")
     assert "[2J<script>" not in page.render(run)
 
 

@@ -1,29 +1,19 @@
 """Which lines of the services' logs a report quotes, and where it shows all of them."""
 
-from io import StringIO
-
 import pytest
-from rich.console import Console
 
 from chaosctl.recording.files.verdict_document import Rank
-from chaosctl.reports.ci import markdown
 from chaosctl.reports.details.log_quotes import quotes_of
 from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.html import page
-from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.terminal.transcript import transcript
 from chaosctl.support.errors import BadInput
+from tests.reports.printed import report_of
 from tests.reports.service_logs import ACCESS_LOG, CAUSE, logged
 
 
 def quoted(run):
     return [quote.text for quotes in quotes_of(run) for quote in quotes.in_order()]
-
-
-def printed(render, run, **options):
-    output = StringIO()
-    render(run, Console(file=output, width=80), **options)
-    return output.getvalue()
 
 
 @pytest.mark.thorough
@@ -94,16 +84,16 @@ def test_a_quote_spends_no_room_on_timestamps_and_colours(store, line, quote):
 @pytest.mark.thorough
 def test_every_report_has_the_line_with_its_time_and_escapes_it(store):
     run = logged(store, [*ACCESS_LOG, (3000, "n2", "taking over <script>\x1b]0;``` [red]")])
-    first_screen, everything = printed(screen.render, run), printed(full.render, run, show_all=True)
+    report, everything = report_of(run), report_of(run, "--all")
     steps, html = "\n".join(transcript(run)), page.render(run)
-    for text in (first_screen, everything, markdown.render(run)):
+    for text in (report, everything):
         assert "3.000 s  n2  taking over <script>\\x1b]0;" in text
         assert "GET" not in text, "neither as a quote, nor as the last line of stderr"
     assert everything.index("first starts") < everything.rindex("taking over") < everything.index("first ends")
     assert "3.000000  n2    printed    taking over" in steps
     assert steps.count("GET") == html.count("GET") == len(ACCESS_LOG)
     assert "over <script>" not in html
-    assert "\x1b" not in first_screen + everything + steps + html
+    assert "\x1b" not in report + everything + steps + html
 
 
 def test_routine_lines_give_way_where_room_is_short(store):

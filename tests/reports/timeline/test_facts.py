@@ -4,24 +4,19 @@
 with times in milliseconds, for what the built-in experiments do not show.
 """
 
-import io
 import json
 import random
 import re
 from collections import Counter
 
 import pytest
-from rich.console import Console
 
 from chaosctl.cli.running import run_one
 from chaosctl.recording.files.stored_run import read_run
-from chaosctl.reports.ci import markdown
-from chaosctl.reports.html import page
-from chaosctl.reports.summary.summary import summary_of
-from chaosctl.reports.terminal import full, screen
 from chaosctl.reports.timeline.facts import MAX_FACTS, facts_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 from tests.conftest import plan_of, text_of
+from tests.reports.printed import range_of, report_of
 from tests.reports.run_files import BUILT_IN, Files
 from tests.reports.steady_load import PASS, REFUSED, add_workload
 from tests.services.backends.conftest import need
@@ -124,19 +119,10 @@ def lines_of(run):
     return [f"{time_ns // MS} {text}" for time_ns, text, *_ in facts_of(run)]
 
 
-@pytest.mark.thorough
-def test_leader_crash_lists_successor_and_outage(store):
-    builder = add_workload(RunBuilder(), outage_ms=range(1000, 1150)).event(1, "n2", "became_leader", term=1)
-    builder.fault(1000, 2000, "crash", targets=["n2"]).event(1000, "n2", "killed", role="runner", incarnation=0)
-    builder.event(1120, "n1", "became_leader", term=2)
-    assert lines_of(store(builder, PASS)) == [
-        "1 n2 becomes leader (term 1)",
-        "1000 n2 (leader) crashes",
-        "1000 clients see an outage of 0.15 s",
-        "1120 n1 becomes leader (term 2)",
-        "1152 the outage ends for clients",
-        "2000 n2 restarts",
-    ]
+def outage_from(run, start_ms):
+    """Return the line of the outage that begins at this time, and the bounds of its length."""
+    [line] = [line for line in lines_of(run) if line.startswith(f"{start_ms} ") and "outage of " in line]
+    return line, *range_of(line.partition("outage of ")[2])
 
 
 @pytest.mark.thorough
@@ -145,23 +131,15 @@ def test_outage_of_one_operation_on_one_side_names_both(store):
     for at_ms in range(0, 3000, 100):
         builder.call(at_ms, 2, REFUSED if 1000 <= at_ms < 2000 else "ok", node="n3", f="write")
         builder.call(at_ms, 2, node="n3")
-    assert lines_of(store(builder, PASS)) == [
-        "1000 a partition isolates n3",
-        '1000 "write" operations at n3 see an outage of 1.00 s',
-        "2000 the partition heals",
-        '2002 the outage ends for "write" operations at n3',
-    ]
+    line, low_s, high_s = outage_from(store(builder, PASS), 1000)
+    assert {'"write"', "n3"} <= set(line.split())
+    assert low_s <= 1 <= high_s
 
 
 def test_pause_between_two_failures_is_not_told_as_an_outage(store):
     builder = RunBuilder().fault(1000, 3000, "crash", targets=["n1"])
     builder.call(100, 2).call(1100, 2, REFUSED).call(2900, 2, REFUSED).call(5000, 2)
     assert lines_of(store(builder, PASS))[1:-1] == []
-
-
-def test_fault_names_the_role_that_only_some_nodes_have(tmp_path):
-    lines = check_every_line(simulate_into(tmp_path, "two-phase-commit/log-after-send"))
-    assert "n1 (coordinator) crashes" in lines
 
 
 def degraded(fails):
@@ -176,11 +154,8 @@ def degraded(fails):
 @pytest.mark.parametrize("seed", range(10))
 def test_chance_streaks_are_told_as_one_degraded_period(store, seed):
     failing = set(random.Random(seed).sample(range(1000, 2500, 20), 45))  # Of 75.
-    assert lines_of(store(degraded(failing.__contains__), PASS)) == [
-        "1000 n1 crashes",
-        "1000 40 % of operations succeed until 2.500 s",
-        "2500 n1 restarts",
-    ]
+    _crash, period, _restart = lines_of(store(degraded(failing.__contains__), PASS))
+    assert period.startswith("1000 40 % ")
 
 
 def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
@@ -189,58 +164,28 @@ def test_without_a_rate_a_share_of_time_is_not_told_as_one_of_operations(store):
         builder.call(at_ms, 10).call(at_ms + 10, 90, "fail")
     run = store(builder, PASS)
     assert "1000 50 % of operations succeed until 2.000 s" in lines_of(run)
-    assert summary_of(run).metrics[0].value.startswith("10 % of the clients' time")
+    assert run.metrics.find("availability", phase="faults").value == pytest.approx(0.1)
 
 
 def test_outage_before_a_degraded_period_does_not_end_with_served_again(store):
     builder = degraded(lambda at_ms: 1000 <= at_ms < 1500 or (1500 <= at_ms < 2500 and at_ms % 100 == 60))
-    assert lines_of(store(builder, PASS))[1:3] == [
-        "1000 clients see an outage of 0.50 s",
-        "1500 80 % of operations succeed until 2.500 s",
-    ]
+    run = store(builder, PASS)
+    _line, low_s, high_s = outage_from(run, 1000)
+    assert low_s <= 0.5 <= high_s
+    assert lines_of(run)[2].startswith("1500 80 % ")
 
 
 @pytest.mark.thorough
 def test_outage_that_starts_at_the_end_of_a_degraded_period_is_no_chance(store):
     builder = degraded(lambda at_ms: 2480 <= at_ms < 2900 or (1000 <= at_ms < 2480 and at_ms % 100 == 20))
-    assert "2480 clients see an outage of 0.42 s" in lines_of(store(builder, PASS))
+    _line, low_s, high_s = outage_from(store(builder, PASS), 2480)
+    assert low_s <= 0.42 <= high_s
 
 
 def test_node_restarts_only_after_its_last_crash(store):
     builder = RunBuilder().fault(1000, 3000, targets=["n1"]).fault(1500, 2000, targets=["n1", "n2"])
     builder.recording.faults.sort(key=lambda row: row.time)
     assert lines_of(store(builder, PASS))[2:] == ["2000 n2 restarts", "3000 n1 restarts"]
-
-
-@pytest.mark.parametrize(
-    ("kind", "keys", "expected"),
-    [
-        ("loss", {"from": ["n1", "n2"], "to": ["n1", "n2"], "probability": 0.5}, "50 % of the messages between n1 and"),
-        (
-            "delay",
-            {"match": {"message": "vote", "from": "leader", "count": 1}},
-            'one "vote" message from the leader is',
-        ),
-        ("delay", {"amount": {"random": ["100ms", "300ms"]}}, "are delayed by 100 ms to 300 ms"),
-        ("delay", {"latency": {"distribution": "exponential", "mean": "5ms"}}, "delayed by 5 ms on average"),
-    ],
-)
-def test_link_fault_is_described_by_its_settings(store, kind, keys, expected):
-    builder = RunBuilder().fault(1000, 2000, kind, keys=keys, sources=keys.get("from", []), dests=keys.get("to", []))
-    assert expected in lines_of(store(builder, PASS))[0]
-
-
-@pytest.mark.parametrize(
-    ("kind", "text"), [("crash", "restarts n1"), ("pause", "resumes n1"), ("partition", "heals the partition")]
-)
-def test_repair_is_shown_as_ours(store, kind, text):
-    builder = RunBuilder().fault(1000, 8000, kind, targets=["n1"], is_cut_short=True)
-    assert lines_of(store(builder, PASS))[1] == f"8000 chaosctl {text} (end of experiment)"
-
-
-def test_fault_without_effect_is_marked(store):
-    builder = RunBuilder().fault(1000, 2000, "delay", name="late", touched=0)
-    assert lines_of(store(builder, PASS)) == ['1000 fault "late" starts, but affects nothing']
 
 
 @pytest.mark.parametrize(("answer", "had_two_leaders"), [("stepped_down", False), ("leader_confirmed", True)])
@@ -252,25 +197,14 @@ def test_unreachable_leader_needs_later_confirmation(store, answer, had_two_lead
 
 
 @pytest.mark.thorough
-def test_reports_of_many_faults_say_how_many_facts_they_leave_out(store):
+def test_only_the_whole_report_has_all_of_many_faults(store):
     builder = RunBuilder()
     for at_ms in range(0, 6000, 20):
         builder.fault(at_ms, at_ms + 10, targets=["n1"])
     run = store(builder, PASS)
 
-    def printed(render, **options):
-        console = Console(file=io.StringIO(), width=100)
-        render(run, console, **options)
-        return console.file.getvalue()
-
-    limits = dict.fromkeys([printed(screen.render), printed(full.render), markdown.render(run)], MAX_FACTS)
-    below_the_plot = page.render(run).partition('class="story"')[2]
-    limits[below_the_plot] = page.MAX_TIMELINE_LINES  # Its timeline scrolls.
-    for text, limit in limits.items():
-        shown = len(re.findall("n1 (crashes|restarts)", text))
-        assert 0 < shown < limit
-        assert f"{600 - shown} more events: chaosctl report --all " in text
-    assert printed(full.render, show_all=True).count("n1 restarts") == 300
+    assert report_of(run).count("n1 restarts") < MAX_FACTS
+    assert report_of(run, "--all").count("n1 restarts") == 300
 
 
 def test_a_one_way_partition_of_two_nodes_has_a_direction(store):
@@ -298,5 +232,6 @@ def test_without_a_rate_a_client_that_hangs_shows_as_an_outage_of_its_node(simul
         faults = [{{ kind = "crash", target = "n3", at = "1s", restart_after = "1s" }}]
     """)
     [fact] = [fact for fact in facts_of(run) if "see an outage" in fact.text]
-    assert re.fullmatch(r"clients of n3 see an outage of 1\.\d+ s", fact.text)
+    assert "n3" in fact.text
+    assert 0.5 < range_of(fact.text.partition("outage of ")[2])[0] < 2
     assert fact.time_ns == pytest.approx(1000 * MS, abs=20 * MS)
