@@ -9,6 +9,7 @@ A fault writes out its own short forms, such as `jitter`, in `FaultTable.written
 
 import re
 from collections.abc import Mapping
+from typing import Any
 
 from chaosctl.experiment.model import DEFAULT_NODES, MAX_NODES
 from chaosctl.experiment.toml.diagnostics import Diagnostics
@@ -36,17 +37,37 @@ class BareNumber(float):
     """A bound that a text has without a unit. In k6, "latency < 500" means milliseconds, so we never guess one."""
 
 
+class _WrittenOutThreshold(dict[str, Any]):
+    """The table of a threshold that the file has as a text. It remembers the `parts` of that text."""
+
+    def __init__(self, parts: re.Match[str]) -> None:
+        super().__init__(_threshold_table(parts))
+        self.parts = parts
+
+
 def write_out_thresholds(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Replace each threshold that is a valid text by its table. `convert_thresholds` reports the other texts."""
-    expect = data.get("expect")
-    thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
-    if not isinstance(thresholds, list):
-        return
+    thresholds = _thresholds_in(data)
     for number, text in enumerate(thresholds):
         if isinstance(text, str) and (parts := re.match(THRESHOLD_SYNTAX, text)):
-            thresholds[number] = _threshold_table(parts)
+            thresholds[number] = _WrittenOutThreshold(parts)
             path = ("expect", "thresholds", number)
             diagnostics.written_by_path |= {(*path, key): path for key in thresholds[number]}
+
+
+def threshold_texts(data: TomlTable) -> dict[int, str]:
+    """Return the text of each written-out threshold by its position, unless its table has changed, as by `--set`."""
+    texts = {}
+    for number, table in enumerate(_thresholds_in(data)):
+        if isinstance(table, _WrittenOutThreshold) and table == _threshold_table(table.parts):
+            texts[number] = table.parts.string.strip()
+    return texts
+
+
+def _thresholds_in(data: TomlTable) -> list[Any]:
+    expect = data.get("expect")
+    thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
+    return thresholds if isinstance(thresholds, list) else []
 
 
 def _threshold_table(parts: re.Match[str]) -> TomlTable:

@@ -395,7 +395,7 @@ def _with_faults(plan: Plan, faults: Sequence[FaultTable], seed: int, *settings:
     }
     if plan.experiment.expect.thresholds:
         adapted = for_chosen_faults(plan.experiment)
-        values["expect.thresholds"] = [as_written(each) for each in adapted.expect.thresholds]
+        values["expect.thresholds"] = [each.text or as_written(each) for each in adapted.expect.thresholds]
         values[f"{GENERATED}.accepts_lost_writes"] = adapted.generated.accepts_lost_writes
     overrides = [f"{key}={toml_text(value)}" for key, value in values.items()]
     return replace(plan.with_override(DRAWN_FAULTS, *overrides, *settings), seed=seed)

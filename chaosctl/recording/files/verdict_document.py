@@ -328,6 +328,8 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     min: float | None = None
     max: float | None = None
     strict: bool = False
+    text: str = ""
+    """The threshold as the file has it, such as "downtime < 0.5s". It is empty if the file has a table."""
     value: float | None = None
     is_lower_bound: bool = False
     bounds: list[float] = []

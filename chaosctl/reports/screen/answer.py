@@ -33,13 +33,13 @@ from chaosctl.reports.details.anomalies import (
 )
 from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
 from chaosctl.reports.details.tables import overall_value, unit_of
-from chaosctl.reports.screen.gate import scope_text
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.timeline.shown_outages import counted_outages, cut_off_outages, outages_of_some_clients
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.reports.wording.formatting import format_limit, join_nonempty
+from chaosctl.reports.wording.threshold_text import scope_text
 from chaosctl.support.text import as_clause, printable
 from chaosctl.support.units import NS_PER_S
 

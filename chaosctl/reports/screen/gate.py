@@ -8,14 +8,13 @@
 from collections.abc import Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
-from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.recording.files.verdict_document import ThresholdResult, Verdict, VerdictDocument
+from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
 from chaosctl.reports.details.tables import unit_of
 from chaosctl.reports.screen.blocks import GateLine
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
-from chaosctl.reports.wording.formatting import PHASE_LABELS, format_limit, join_nonempty
+from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
 
 MAX_RULED_OUT = 2
@@ -29,41 +28,11 @@ def gate_of(run: StoredRun) -> list[GateLine]:
     lines = [*_missing_failures(run, verdict), *_failed_checks(run), *_undecided_checks(verdict)]
     for threshold in verdict.thresholds:
         value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
-        lines.append(GateLine(threshold.result, threshold_text(run, threshold), value))
+        lines.append(GateLine(threshold.result, threshold_text(threshold, unit_of(run, threshold.metric)), value))
     lines += _passed_checks(run, verdict)
     if verdict.verdict is Verdict.PASS and not verdict.thresholds and not run.recording.info.load.is_scripted:
         lines.append(GateLine(None, "no thresholds", "so downtime and latency have no limit"))
     return [GateLine(result, printable(name), printable(value)) for result, name, value in lines]
-
-
-def threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
-    """Return a threshold in the short form of a file, such as "availability >= 90% during faults"."""
-    unit = unit_of(run, threshold.metric)
-    low, high = (_limit_text(limit, unit) for limit in (threshold.min, threshold.max))
-    or_equal = "" if threshold.strict else "="
-    if low == high:
-        comparison = f"== {low}"
-    else:
-        comparison = join_nonempty(" and ", low and f">{or_equal} {low}", high and f"<{or_equal} {high}")
-    return join_nonempty(" ", threshold.metric, comparison, scope_text(threshold))
-
-
-def scope_text(threshold: ThresholdResult) -> str:
-    """Return words such as "for write on the minority side", or "" for all requests of the whole run."""
-    words = [f"for {part}" for part in (threshold.f, threshold.type, threshold.fault) if part]
-    if threshold.side in SIDES:  # A side exists only during its fault, so the phase would add nothing.
-        return " ".join([*words, f"on the {threshold.side} side"])
-    if threshold.side:
-        words.append(f"on {threshold.side}")
-    if threshold.region:
-        words.append(f"in {threshold.region}")
-    if threshold.phase != "all":
-        words.append(PHASE_LABELS[threshold.phase])
-    return " ".join(words)
-
-
-def _limit_text(limit: float | None, unit: str) -> str:
-    return "" if limit is None else format_limit(limit, unit).replace(" ", "")
 
 
 def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[GateLine]:

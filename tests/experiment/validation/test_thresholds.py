@@ -3,6 +3,7 @@
 import pytest
 
 from chaosctl.experiment.load import load
+from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.reports.wording.formatting import PHASE_LABELS, format_limit, slice_label
 from chaosctl.runner.catalogue import catalogue
@@ -157,3 +158,21 @@ def test_threshold_loads_exactly_if_a_run_measures_its_metric(pattern, options, 
         load(f"{text}expect.thresholds = {[f'{name} >= 0' for name in metrics]}", catalogue())
     rejected = {diagnostic.what.split()[0] for diagnostic in error.value.diagnostics}
     assert set(metrics) - rejected == set(simulate(text, seed=1).finished.metrics)
+
+
+@pytest.mark.rows(quick=1)
+@pytest.mark.parametrize(
+    ("overrides", "texts"),
+    [
+        ([], ["downtime<500ms", ""]),
+        (["expect.thresholds[0].max=1s"], ["", ""]),
+        (["expect.thresholds[0].phase=faults"], ["", ""]),
+        (["expect.thresholds[1].min=0.5"], ["downtime<500ms", ""]),
+        (['expect.thresholds[1]="availability >= 99.50 %"'], ["downtime<500ms", "availability >= 99.50 %"]),
+    ],
+)
+def test_a_threshold_keeps_its_text_until_its_table_changes_also_in_a_saved_file(overrides, texts):
+    thresholds = 'expect.thresholds = ["downtime<500ms", { metric = "availability", min = 0.9 }]'
+    experiment = load(RAFT + thresholds, catalogue(), overrides=overrides)
+    assert [threshold.text for threshold in experiment.expect.thresholds] == texts
+    assert load(dump(experiment), catalogue()) == experiment
