@@ -2,8 +2,9 @@
 
 import pytest
 
+from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
 from chaosctl.analysis.facts.node_lifetimes import own_exits
-from chaosctl.reports.summary.shutdowns import drain_rows
+from chaosctl.reports.details.limits import untested
 from chaosctl.runner.runtimes.cpu_probe import CpuSpeed
 from chaosctl.search.baselines.real import measure
 from tests.analysis.metrics.run_builder import MS, RunBuilder
@@ -21,24 +22,31 @@ def stopped(in_flight, finished_ms=()):
 
 
 @pytest.mark.parametrize(
-    ("in_flight", "finished_ms", "dropped", "text"),
+    ("in_flight", "finished_ms", "dropped"),
     [
-        (3, [20], 2, "dropped 2 of 3 requests"),
-        (2, [20, 300], 0, "2 requests in flight finished within 300 ms"),
-        (1, [0], None, "no request was caught"),  # Its response may have come before the signal.
-        (0, [], None, "no request was caught"),
-        (None, [], None, "cannot see"),
+        (3, [20], 2),
+        (2, [20, 300], 0),
+        (1, [0], None),  # Its response may have come before the signal.
+        (0, [], None),
+        (None, [], None),
     ],
 )
-def test_only_requests_in_flight_show_whether_a_program_drains(in_flight, finished_ms, dropped, text):
+def test_only_requests_in_flight_show_whether_a_program_drains(in_flight, finished_ms, dropped):
     run = stopped(in_flight, finished_ms)
     run.call(2000, 1, "fail:temporarily-unavailable", no_connection=True).call(3500, 1, "fail:connection-refused")
     run.call(5000, 1, "fail:connection-refused")  # After the restart.
-    (row,) = drain_rows(run.recording)
-    assert text in row.value
-    assert row.note == "2 new connections refused"
+    (drain,) = drains_of(run.recording)
+    assert refused_connection_count(run.recording, drain) == 2
+    assert any(limit.startswith("draining") for limit in untested(run.recording)) == (dropped is None)
     measured = run.metric("dropped-requests")
     assert (measured.value if measured else None) == dropped
+
+
+@pytest.mark.parametrize(("outcome", "retried_count"), [("ok", 1), ("info:indeterminate", 0)])
+def test_a_dropped_request_was_retried_if_its_client_saw_no_failure(outcome, retried_count):
+    run = stopped(1).event(1050, "n1", "request_dropped", "runner", status=503).call(950, 200, outcome)
+    (drain,) = drains_of(run.recording)
+    assert (drain.dropped_count, drain.error_statuses, drain.retried_count) == (1, [503], retried_count)
 
 
 @pytest.mark.parametrize("event", ["killed", "stop_requested"])

@@ -12,12 +12,12 @@ def service(node_count):
 
 def test_one_crash_leaves_all_other_kinds():
     gaps = largest_gaps(service(3).fault(1000, 2000, targets=["n1"]).recording)
-    assert gaps == "Gaps: no partition, graceful shutdown, power cut, pause or delay; no failover was observed."
+    assert gaps == "partition, SIGTERM, power cut, pause, delay and failover"
 
 
 def test_a_single_node_lacks_neither_partitions_nor_a_failover():
     run = service(1).fault(1000, 2000, targets=["n1"], keys={"signal": "TERM"})
-    assert largest_gaps(run.recording) == "Gaps: no crash, power cut or pause."
+    assert largest_gaps(run.recording) == "crash, power cut and pause"
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ def test_a_single_node_lacks_neither_partitions_nor_a_failover():
 def test_only_another_leader_after_a_fault_is_a_failover(node, at_ms, is_failover):
     run = service(3).fault(1000, 2000, targets=["n1"])
     run.event(0, "n1", "became_leader", term=1).event(at_ms, node, "became_leader", term=2)
-    assert ("no failover was observed" not in largest_gaps(run.recording)) == is_failover
+    assert ("failover" not in largest_gaps(run.recording)) == is_failover
 
 
 def test_a_pattern_gets_no_such_line():

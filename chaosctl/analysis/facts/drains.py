@@ -2,11 +2,12 @@
 
 from typing import NamedTuple
 
-from chaosctl.recording.calls import Call, workload_calls
+from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import (
     Exited,
     Killed,
     Ready,
+    RequestDropped,
     RequestFinished,
     RequestsInFlight,
     StopRequested,
@@ -26,6 +27,10 @@ class Drain(NamedTuple):
     dropped_count: int
     finished_after_ns: list[int]
     """For each request in flight that got its response: how long after the signal."""
+    error_statuses: list[int]
+    """The HTTP status of each dropped request that got an error. The others got no response."""
+    retried_count: int
+    """How many of the dropped requests did not fail for their clients, because a retry succeeded."""
 
     @property
     def in_flight_count(self) -> int:
@@ -66,15 +71,24 @@ def refused_connection_count(recording: Recording, drain: Drain) -> int:
 
 
 def _drain(recording: Recording, stop: StopRequested) -> Drain:
-    def is_of_stop(event: RequestsInFlight | RequestFinished) -> bool:
+    def is_of_stop(event: RequestsInFlight | RequestFinished | RequestDropped) -> bool:
         return (event.node, event.incarnation) == (stop.node, stop.incarnation)
 
-    counts = [event.count for event in events_of(recording, RequestsInFlight) if is_of_stop(event)]
+    signals = [event for event in events_of(recording, RequestsInFlight) if is_of_stop(event)]
     responses = [event for event in events_of(recording, RequestFinished) if is_of_stop(event)]
+    dropped_count = sum(signal.count for signal in signals) - len(responses)
+    signal_ns = signals[0].time if signals else stop.time
+    failed_count = 0
+    for call in calls_of(recording):
+        was_open = stop.node in call.nodes and call.sent_ns <= signal_ns and stop.time <= call.ended_ns
+        if was_open and not call.has_result:
+            failed_count += 1
     return Drain(
         stop.node,
         stop.time,
-        is_watched=bool(counts),
-        dropped_count=sum(counts) - len(responses),
+        is_watched=bool(signals),
+        dropped_count=dropped_count,
         finished_after_ns=[response.after_ns for response in responses if response.after_ns > 0],
+        error_statuses=[event.status for event in events_of(recording, RequestDropped) if is_of_stop(event)],
+        retried_count=max(0, dropped_count - failed_count),
     )

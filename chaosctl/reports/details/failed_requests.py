@@ -17,9 +17,13 @@ from chaosctl.analysis.metrics.failed_requests import FailureReason, failure_rea
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
+from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
 from chaosctl.recording.spans import merge_spans
 from chaosctl.support.text import printable
+from chaosctl.support.units import END_OF_TIME
 
 NOTABLE_SHARE = 0.005
 MIN_NOTABLE_COUNT = 5
@@ -51,6 +55,24 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[FailureReason]]:
     return {phase: reasons for phase, reasons in by_phase.items() if reasons}
 
 
+def failures_without_fault(recording: Recording) -> list[Call]:
+    """Return the requests that a ready service failed before the first fault, also those of the preflight.
+
+    A node that declines to serve, as a follower does, has not failed. Its rejection has no status, as it is understood.
+    """
+    if recording.info.subject_kind != "service":
+        return []
+    first_fault_ns = min((fault.start_ns for fault in Phases.of(recording).faults), default=END_OF_TIME)
+    failures = []
+    for call in calls_of(recording):
+        if call.has_result or call.completed is None or call.invoked.probe or call.invoked.final:
+            continue
+        is_declined = call.error == NOT_SENT or (call.error == CANNOT_SERVE and not call.last.status)
+        if call.ended_ns <= first_fault_ns and not is_declined:
+            failures.append(call)
+    return failures
+
+
 def costly_default(run: StoredRun) -> str:
     """Return a clause if operations mainly failed at a default timeout, and a longer one could have helped. Else "".
 
@@ -66,7 +88,7 @@ def costly_default(run: StoredRun) -> str:
             is_frequent = late.operations >= MIN_NOTABLE_COUNT or run.recording.info.load.is_closed_loop
             if late.option == main.option and is_frequent and late.share >= NOTABLE_SHARE:
                 length = _duration(late.option_seconds or late.seconds or 0)
-                return f"{late.operations} operations hit the default {printable(late.option)}, {length}"
+                return f"{late.operations} requests hit the default {printable(late.option)}, {length}"
     return ""
 
 

@@ -1,132 +1,159 @@
-"""What a run has not tried, not checked or not seen, which limits what its pass means.
+"""What a run has not tested, which limits what its pass means.
 
-A report prints these limits as notes. "Not tried" names faults that were left out or had no effect, "Not checked" names
-checks that did not run, and "Not seen" names traffic whose messages chaosctl could not label. Other notes tell which
-files were damaged, and which settings chaosctl chose during the run.
+Each limit is a phrase that follows the label "Untested": what was left out, and after a colon why.
+
+    power cut, pause, delay and failover
+    large values: set workload.options.value_size = "8KiB"
+
+The caller must still pass them through `printable`.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 from itertools import product
+from typing import NamedTuple
 
 from chaosctl.analysis.checks import DURABILITY
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.chosen_values import (
+    SINGLE_DECREE_WORKLOAD,
+    advice_for_chosen_value,
+    advice_for_open_decision,
+    first_choices,
+    was_chosen_before,
+)
 from chaosctl.analysis.facts.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
+from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
 from chaosctl.analysis.facts.leadership import successor_terms
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.trials import has_ended_trial
+from chaosctl.analysis.metrics.vulnerable_step import missed_step
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
+from chaosctl.recording.calls import calls_of, workload_calls
+from chaosctl.recording.event_types import MalformedEventError
 from chaosctl.recording.event_types.runner import (
     CallRefused,
     Exited,
     FailoverAwaited,
-    FaultLengthened,
     FileDamaged,
     LastRestart,
     NoFileDamaged,
     NotTried,
     OutsideTraffic,
-    RateChosen,
     ScenarioLearned,
     StepEnded,
     UnlabelledTraffic,
     UnreadTraffic,
 )
 from chaosctl.recording.events import events_of
-from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
-from chaosctl.support.text import as_clause, printable
-from chaosctl.support.units import NS_PER_S
+from chaosctl.reports.wording.formatting import time_text
+from chaosctl.support.text import abbreviate, as_clause, printable
+from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns
 
 MAX_LISTED_DAMAGES = 3
 
 
 def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = ()) -> list[str]:
-    """Return a sentence for each reason why faults, checks, operations or traffic were left out.
-
-    `tried_elsewhere` names the faults that need no note, because another run covers them.
-    """
-    untried = {name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere}
-    notes = [*_adaptations(recording), *blind_spots(recording)]
-    for title, reasons in (not_checked(recording) | {"Not tried": untried}).items():
-        for why in dict.fromkeys(reasons.values()):
-            names = ", ".join(name for name in reasons if reasons[name] == why)
-            notes.append(f"{title}: {names} ({as_clause(why)}).")
-    return list(map(printable, notes))
+    """Return the limits and circumstances of one run of a search, as printable sentences."""
+    notes = [f"Not tested: {text}." for text in untested(recording, tried_elsewhere)]
+    return list(map(printable, [*notes, *circumstances(recording)]))
 
 
 def largest_gaps(recording: Recording) -> str:
-    """Return a line with the main kinds of fault that a service did not get, and whether no failover was observed.
+    """Return the main kinds of fault that a service did not get, and "failover" if none was seen. It may be "".
 
-    It is empty if there is no such gap. Only a change of the leader shows a failover, because requests also succeed
-    again when a primary gives up on its standby.
+    Only a change of the leader shows a failover, because requests also succeed again when a primary gives up on its
+    standby.
     """
     info = recording.info
     if info.subject_kind != "service" or has_ended_trial(recording):  # A file of trials cannot have such faults.
         return ""
-    gaps = []
-    if missing := _missing_kinds(recording):
-        *others, last = missing
-        gaps.append(f"no {', '.join(others)} or {last}" if others else f"no {last}")
+    gaps = _missing_kinds(recording)
     has_several_nodes = len(set(info.nodes) - set(info.service.server_nodes)) > 1
     if has_several_nodes and not _has_failed_over(recording):
-        gaps.append("no failover was observed")
-    return f"Gaps: {'; '.join(gaps)}." if gaps else ""
+        gaps.append("failover")
+    return join_names(gaps) if gaps else ""
 
 
-def not_checked(recording: Recording) -> dict[str, dict[str, str]]:
-    """Return the default checks that do not fit this run, each with the reason, by their title in a report."""
-    why = 'they need terms: if the leader reports its term, add extract = "term" to `leader`'
-    without_terms = (
-        {} if recording.info.service.has_terms else dict.fromkeys(("election-safety", "monotonic-terms"), why)
-    )
-    skipped = skipped_checks(recording)
-    skipped.pop(DURABILITY, None)  # The row about consistency says that.
-    return {"Not checked": without_terms, "Not applicable": skipped}
-
-
-def waiver_notes(verdict: VerdictDocument | None) -> list[str]:
-    """Return a sentence about the checks that only an accepted loss has violated, if there are any."""
-    if verdict is None or not verdict.waived:
-        return []
-    why = next(iter(verdict.waived.values()))
-    return [printable(f"Waived: {', '.join(verdict.waived)} ({why}).")]
+def untested(recording: Recording, tried_elsewhere: Collection[str] = ()) -> Iterator[str]:
+    """Yield what may have hidden a bug from this run. `tried_elsewhere` names the faults that another run covers."""
+    info = recording.info
+    if info.setup.is_counterexample:
+        return
+    if recording.complete and (why := skipped_checks(recording).get(DURABILITY)):
+        yield f"durability: {as_clause(why[0].lower() + why[1:])}"
+    if events_of(recording, ScenarioLearned):
+        yield "the scenario's data: `chaosctl explore` checks it"
+    if operations := {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}:
+        yield f"{', '.join(sorted(operations))}: the program does not support that"
+    yield from _untested_in_paxos(recording)
+    if missed := missed_step(recording):
+        yield f"a blocked transaction: {missed.fault} missed that step"
+    yield from _untested_draining(recording)
+    yield from _untested_sync_errors(recording)
+    if (used_up_ns := info.load.canaries_used_up_ns) is not None:
+        yield f"overwritten losses after {used_up_ns / NS_PER_S:.1f} s: raise workload.options.canaries"
+    if info.service.has_small_text_values:
+        yield 'large values: set workload.options.value_size = "8KiB"'
+    yield from _by_reason({name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere})
+    if spared := {event.node for event in events_of(recording, NoFileDamaged) if event.reason == "no-minority"}:
+        yield f"damage to a file of {', '.join(sorted(spared))}: only a minority may be damaged in a run"
+    for traffic in events_of(recording, UnlabelledTraffic):
+        yield f"some traffic: {as_clause(traffic.why)}"
 
 
 def not_tried(recording: Recording) -> dict[str, str]:
     """Return the faults that had no effect or were left out, each with the reason."""
     reasons = ineffective_faults(recording) | {event.fault: event.why for event in events_of(recording, NotTried)}
     if steps := events_of(recording, StepEnded):
-        # Clients hold back an operation such as dequeue during faults, so that the queue has a backlog.
-        why = "availability then covers only the other operations"
+        why = "clients held it back to build a backlog"
         reasons = {f"{operation} during faults": why for operation in steps[0].held_back} | reasons
     return reasons
 
 
-def blind_spots(recording: Recording) -> Iterator[str]:
-    """Yield a sentence for each thing that may have hidden a bug from the faults and the checks that did run.
-
-    The sentences may contain control characters, so the caller must pass them through `printable`.
-    """
-    if events_of(recording, ScenarioLearned):
-        yield "Not checked: the data and effects of the scenario. `chaosctl explore` finds lost or duplicate work."
+def circumstances(recording: Recording) -> Iterator[str]:
+    """Yield sentences on how the run went, and on how to test more. They change neither a verdict nor a number."""
     yield from _damage_notes(recording)
-    yield from _sync_error_notes(recording)
-    if (used_up_ns := recording.info.load.canaries_used_up_ns) is not None:
-        yield (
-            f"Not seen: a loss after {used_up_ns / NS_PER_S:.1f} s that later writes hide, because all canary keys "
-            "were used up. Raise workload.options.canaries."
-        )
-    if recording.info.service.has_small_text_values:
-        advice = 'If the service stores text, set workload.options.value_size = "8KiB".'
-        yield f"Not tried: large values (all were a few bytes). {advice}"
-    yield from (f"Not seen: {traffic.why}" for traffic in events_of(recording, UnlabelledTraffic))
     yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
+    for wait in events_of(recording, FailoverAwaited):
+        extended = f"chaosctl extended {wait.fault} to {wait.length_ns / NS_PER_S:.1f} s"
+        if wait.has_served:
+            yield f"{extended}, until requests through the other nodes succeeded."
+        else:
+            yield (
+                f"{extended}, but requests through the other nodes still failed. If a failover takes longer, raise "
+                'recovery_timeout. If there is none, promise = "no-failover" saves this wait.'
+            )
+    for drain in drains_of(recording):
+        finished = count_text(len(drain.finished_after_ns), "request")
+        refused = count_text(refused_connection_count(recording, drain), "new connection")
+        if drain.is_watched and recording.info.load.has_clients:
+            yield f"At {time_text(drain.start_ns)}, {drain.node} drained {finished} and refused {refused}."
+    if missed := missed_step(recording):
+        yield f"To block a transaction with {missed.fault}, {missed.advice}."
+    yield from _advice_for_paxos(recording)
+    if not recording.info.service.has_terms:
+        yield 'election-safety and monotonic-terms need terms. If the leader has one, add extract = "term" to `leader`.'
+    skipped = {name: why for name, why in skipped_checks(recording).items() if name != DURABILITY}
+    yield from (f"Not applicable: {text}." for text in _by_reason(skipped))
+
+
+def quoted_names(faults: Iterable[FaultPeriod]) -> str:
+    return abbreviate(list(dict.fromkeys(f'"{fault.row.name}"' for fault in faults)))
+
+
+def _by_reason(reasons: dict[str, str]) -> Iterator[str]:
+    for why in dict.fromkeys(reasons.values()):
+        yield f"{', '.join(name for name in reasons if reasons[name] == why)}: {as_clause(why)}"
 
 
 def _missing_kinds(recording: Recording) -> list[str]:
@@ -137,7 +164,7 @@ def _missing_kinds(recording: Recording) -> list[str]:
     is_covered = {
         "crash": "crash" in stops or "power cut" in stops,
         "partition": any(isinstance(fault, Partition) for fault in faults),
-        "graceful shutdown": "graceful shutdown" in stops,
+        "SIGTERM": "graceful shutdown" in stops,
         "power cut": "power cut" in stops,
         "pause": any(isinstance(fault, Pause) for fault in faults),
         "delay": any(isinstance(fault, Delay) for fault in faults),
@@ -152,28 +179,14 @@ def _has_failed_over(recording: Recording) -> bool:
     return since_ns is not None and any(term.start_ns >= since_ns for term in successor_terms(recording))
 
 
-def _adaptations(recording: Recording) -> Iterator[str]:
-    """Yield a sentence for each setting that chaosctl chose during the run: the rate, and the length of faults."""
-    for chosen in events_of(recording, RateChosen):
-        unit = "iterations of the scenario" if events_of(recording, ScenarioLearned) else "operations"
-        yield f"From the warm-up, chaosctl chose workload.rate = {chosen.rate:g} ({unit} per second)."
-    if lengthened := events_of(recording, FaultLengthened):
-        last = lengthened[-1]
-        failover_s, length_s = last.failover_ns / NS_PER_S, last.length_ns / NS_PER_S
-        why = f"A failover took {failover_s:.1f} s" if failover_s else "No step measures a failover"
-        yield f"{why}, so chaosctl made faults last up to {length_s:.1f} s, long enough to be detected."
-    waits = events_of(recording, FailoverAwaited)
-    if served := [_wait_text(wait) for wait in waits if wait.has_served]:
-        yield f"chaosctl extended {', '.join(served)} until requests through the other nodes succeeded."
-    if in_vain := [_wait_text(wait) for wait in waits if not wait.has_served]:
-        yield (
-            f"Requests through the other nodes still failed at the end of {', '.join(in_vain)}. If a failover takes "
-            'longer, raise recovery_timeout. If there is none, promise = "no-failover" saves this wait.'
-        )
-
-
-def _wait_text(wait: FailoverAwaited) -> str:
-    return f"{wait.fault} ({wait.length_ns / NS_PER_S:.1f} s)"
+def _untested_draining(recording: Recording) -> Iterator[str]:
+    drains = drains_of(recording)
+    if not (drains and recording.info.load.has_clients):
+        return
+    if not any(drain.is_watched for drain in drains):
+        yield "draining: chaosctl cannot see this program's open requests"
+    elif not any(drain.in_flight_count for drain in drains):
+        yield "draining: no request was open at SIGTERM"
 
 
 def _damage_notes(recording: Recording) -> Iterator[str]:
@@ -194,13 +207,10 @@ def _damage_notes(recording: Recording) -> Iterator[str]:
             yield f"{text} {node} did not serve every final read, which is allowed ({error_text(failed[-1])})."
         else:
             yield f"{text} {node} was up at the end."
-    spared = {event.node for event in events_of(recording, NoFileDamaged) if event.reason == "no-minority"}
-    if spared:
-        yield f"Not tried: damage to a file of {', '.join(sorted(spared))} (only a minority may be damaged in a run)."
 
 
-def _sync_error_notes(recording: Recording) -> Iterator[str]:
-    """Yield a note if the run made the syncs of a real program fail, but never cut its power meanwhile.
+def _untested_sync_errors(recording: Recording) -> Iterator[str]:
+    """Yield a limit if the run made the syncs of a real program fail, but never cut its power meanwhile.
 
     A program that ignores a failed sync seems to work, because it can still read what it wrote. Only a power cut on the
     same node takes the unsynced data away, and so reveals the bug.
@@ -222,7 +232,63 @@ def _sync_error_notes(recording: Recording) -> Iterator[str]:
             return
 
     when = " and `at`" if recording.info.setup.waits_for_recovery else ", before that fault ends"
-    yield (
-        f"Not tried: a power cut during {errors[0].row.name}, which shows whether a failed fsync was ignored. "
-        f'Add a crash with disk = "{POWER_CUT}" and the same `target`{when}.'
-    )
+    advice = f'add a crash with disk = "{POWER_CUT}" and the same `target`{when}'
+    yield f"whether {errors[0].row.name} was ignored: {advice}"
+
+
+# Single-decree Paxos decides once, so a fault can ask it only one of two questions: whether it reaches a decision in
+# spite of the fault, or whether a value that it has chosen survives the fault. The start of the proposals selects one.
+
+
+class _PaxosFaults(NamedTuple):
+    before_proposals: list[FaultPeriod]
+    during_decision: list[FaultPeriod]
+    after_choice: list[FaultPeriod]
+
+
+def _untested_in_paxos(recording: Recording) -> Iterator[str]:
+    before_proposals, during_decision, after_choice = _paxos_faults(recording)
+    if before_proposals:
+        yield f"a decision during {quoted_names(before_proposals)}: proposals had not begun"
+    if after_choice and not during_decision:
+        yield f"an undecided value: one was chosen before {quoted_names(after_choice)}"
+    if during_decision and not after_choice:
+        yield f"a chosen value: none was chosen before {quoted_names(during_decision)}"
+    if any(was_chosen_before(recording, fault.start_ns) for fault in after_choice):
+        yield "availability: nodes answer from memory once a value is chosen"
+
+
+def _advice_for_paxos(recording: Recording) -> Iterator[str]:
+    before_proposals, during_decision, after_choice = _paxos_faults(recording)
+    start_s = recording.info.workload_options.get("start", 0.0)
+    if during_decision:
+        if not after_choice:
+            yield f"{advice_for_chosen_value(start_s)}."
+    elif before_proposals and before_proposals[0].start_ns >= to_ns(start_s):  # The first proposal came even later.
+        yield "To test an undecided value, let the fault last longer."
+    elif missed := before_proposals or after_choice:
+        yield f"{advice_for_open_decision(missed[0].row)}."
+
+
+def _paxos_faults(recording: Recording) -> _PaxosFaults:
+    """Return the faults by what they met. A script has none, because it states the time of each proposal."""
+    faults = _PaxosFaults([], [], [])
+    if recording.info.workload != SINGLE_DECREE_WORKLOAD or recording.info.load.is_scripted:
+        return faults
+    first_proposal_ns = min((call.invoked.time for call in workload_calls(recording)), default=END_OF_TIME)
+    for fault in Phases.of(recording).faults:
+        if _comes_after_choice(recording, fault):
+            faults.after_choice.append(fault)
+        elif fault.end_ns < first_proposal_ns:
+            faults.before_proposals.append(fault)
+        else:
+            faults.during_decision.append(fault)
+    return faults
+
+
+def _comes_after_choice(recording: Recording, fault: FaultPeriod) -> bool:
+    """Return whether a quorum had accepted a value when the fault began, even if no client knew that yet."""
+    with suppress(MalformedEventError):
+        if choices := first_choices(recording):
+            return choices[0][-1].time <= fault.start_ns
+    return was_chosen_before(recording, fault.start_ns)  # The user's own pattern may report no acceptances.

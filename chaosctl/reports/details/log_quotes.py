@@ -133,7 +133,7 @@ def _choose_quotes(logs: TemplatedLogs, window: LogWindow, starts: dict[str, lis
 
     quotes = []
     for group in chosen:
-        text = printable(_message_of(group.first.text), MAX_QUOTE_CHARS)
+        text = printable(message_of(group.first.text), MAX_QUOTE_CHARS)
         quotes.append(Quote(group.first, text, times=len(group.lines), position=groups.index(group)))
     in_window = (line for line in logs.lines if window.start_ns <= line.time <= window.end_ns)
     is_thinned = any(line.text.startswith(DROPPED_PREFIX) for line in in_window)
@@ -200,7 +200,7 @@ MAX_TIMESTAMP_COLUMN = 12
 """A time further to the right is part of the message."""
 
 
-def _message_of(text: str) -> str:
+def message_of(text: str) -> str:
     """Return a line without its own timestamp, and a line of JSON with its message first, so that it fits a row."""
     try:
         fields = json.loads(text)

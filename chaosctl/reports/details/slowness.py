@@ -2,7 +2,7 @@
 
 For example:
 
-    But latency stayed high after crash: the median was 352 ms at the end, and 2.5 ms before the faults.
+    Latency stayed high after crash: p50 rose from 2.5 ms to 352 ms.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,7 +12,7 @@ from chaosctl.analysis.facts.phases import AFTER, BEFORE, FaultPeriod, Phases
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
-from chaosctl.reports.wording.formatting import format_rounded
+from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.units import NS_PER_MS
 
 LASTING_RISE = 3
@@ -50,14 +50,11 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
         last = after[-last_count:]
         # The very last answers must be slow too. Otherwise the system has recovered, though late.
         if min(_median_ns(last), _median_ns(last[-MIN_RESPONSES:])) >= slow_ns:
-            end = format_rounded(_median_ns(last) / NS_PER_MS, "ms")
-            usual = format_rounded(usual_ns / NS_PER_MS, "ms")
+            end = value_text(_median_ns(last) / NS_PER_MS, "ms")
+            usual = value_text(usual_ns / NS_PER_MS, "ms")
             where = f" at {node}" if node else ""
             fault = _fault_before_rise(after, slow_ns, recording)
-            yield (
-                f"But latency{where} stayed high after {fault}: "
-                f"the median was {end} at the end, and {usual} before the faults."
-            )
+            yield f"Latency{where} stayed high after {fault}: p50 rose from {usual} to {end}."
             return
 
 

@@ -32,6 +32,7 @@ from chaosctl.reports.details.anomalies import (
     may_hide_loss,
 )
 from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
+from chaosctl.reports.details.failed_requests import failures_without_fault
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
@@ -262,7 +263,7 @@ def _outage_clause(run: StoredRun) -> str:
         return ""
 
     if not _failures_clause(run):
-        return f"every request succeeded, but some had to wait out {_downtime_text(run)} of downtime"
+        return f"{_all_succeeded(run)}, but some had to wait out {_downtime_text(run)} of downtime"
     clause = f"{system} {_downtime_predicate(run, outages)}"
     if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)):
         return f"{clause}, and {_failures_clause(run)}"
@@ -301,5 +302,11 @@ def _success_clause(run: StoredRun) -> str:
     before, during = (overall_value(run, "latency-p95", phase) for phase in ("before", FAULTS))
     if before and during and (during.value or 0) >= LATENCY_RISE * (before.value or 0) > 0:
         low, high = (measured_text(run, "latency-p95", each) for each in (before, during))
-        return f"every request succeeded, but latency-p95 rose from {low} to {high}"
+        return f"{_all_succeeded(run)}, but latency-p95 rose from {low} to {high}"
+    return _all_succeeded(run)
+
+
+def _all_succeeded(run: StoredRun) -> str:
+    if failures_without_fault(run.recording):  # The metrics leave out the startup, and a note has its failures.
+        return "after the startup, every request succeeded"
     return "every request succeeded"

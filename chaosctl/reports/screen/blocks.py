@@ -9,6 +9,9 @@ from chaosctl.recording.files.verdict_document import Verdict
 STRIP_CELLS = 48
 """It has many divisors, so that a run with few requests can have fewer, wider cells."""
 
+DETAIL = "Detail"
+"""The label of the notes that only a whole report shows."""
+
 
 class Headline(NamedTuple):
     """The first line."""
@@ -90,3 +93,8 @@ class Screen:
     notes: Sequence[Note] = ()
     """The most important first, because a terminal shows only three lines of them."""
     commands: Sequence[Command] = ()
+
+    @property
+    def main_notes(self) -> list[Note]:
+        """The notes without those that only a whole report shows."""
+        return [note for note in self.notes if note.label != DETAIL]

@@ -12,7 +12,17 @@ from rich.console import Console
 from rich.text import Text
 
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import STRIP_CELLS, Command, GateLine, Headline, Note, Screen, Step, Strip, Table
+from chaosctl.reports.screen.blocks import (
+    STRIP_CELLS,
+    Command,
+    GateLine,
+    Headline,
+    Note,
+    Screen,
+    Step,
+    Strip,
+    Table,
+)
 from chaosctl.reports.wording.formatting import glue_units, time_ticks
 from chaosctl.reports.wording.symbols import UNICODE, Symbols, symbols_for
 from chaosctl.support.text import align_left, align_right, text_width, truncate, wrap_words
@@ -53,7 +63,7 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
         list(_strip_lines(screen.strip, name_width, symbols)) if screen.strip else [],
         list(_table_lines(screen.table, name_width, symbols)) if screen.table else [],
         list(_step_lines(screen.steps, symbols, text_lines)),
-        list(_last_lines(screen, symbols, sys.maxsize if is_whole else MAX_NOTE_LINES)),
+        list(_last_lines(screen, symbols, is_whole=is_whole)),
     ]
     lines, *later_blocks = filter(None, blocks)
     spare_rows = len(later_blocks) if is_whole else ROWS - sum(map(len, blocks))
@@ -169,9 +179,10 @@ def _step_lines(steps: Sequence[Step], symbols: Symbols, limit: int) -> Iterator
         yield from _labelled(Text(INDENT + align_right(when, width) + GAP, "dim"), text, symbols, limit)
 
 
-def _last_lines(screen: Screen, symbols: Symbols, note_lines: int) -> Iterator[Text]:
+def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator[Text]:
     """Yield the first notes and the commands, whose labels share a column."""
-    notes = screen.notes[:note_lines]
+    note_lines = sys.maxsize if is_whole else MAX_NOTE_LINES
+    notes = screen.notes if is_whole else screen.main_notes[:note_lines]
     entries: list[Note | Command] = [*notes, *screen.commands]
     width = max((text_width(entry.label) for entry in entries), default=0)
     for note in notes:

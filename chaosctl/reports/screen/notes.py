@@ -1,15 +1,139 @@
-"""The notes of a run: what chaosctl has adapted, what a pass has not tested, and trouble without a fault."""
+"""The notes of a run: what the user could not know from the other blocks.
 
+    Trouble   3 requests failed at startup: IndexError: the value does not fit
+    Adapted   rate 20/s instead of 100/s, because of the regions
+    Untested  power cut, pause, delay and failover
+
+Each should fit one line, because a screen has only three. Only the whole report shows the notes labelled DETAIL.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.verdict.gravity import Gravity, gravity_of
+from chaosctl.recording.event_types.runner import FaultLengthened, RateChosen, ScenarioLearned
+from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.reports.screen.blocks import Note
-from chaosctl.reports.summary.adapted import adapted_rows, question_rows
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
+from chaosctl.recording.recording import Recording
+from chaosctl.reports.details.anomalies import failed_checks, may_hide_loss
+from chaosctl.reports.details.failed_requests import costly_default
+from chaosctl.reports.details.limits import circumstances, largest_gaps, quoted_names, untested
+from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
+from chaosctl.reports.screen.blocks import DETAIL, Note
+from chaosctl.reports.screen.commands import commands_of
+from chaosctl.reports.screen.trouble import node_problems, troubles_of
+from chaosctl.reports.wording.formatting import CLIENT_KINDS
+from chaosctl.reports.wording.numbers import value_text
+from chaosctl.support.text import printable
+from chaosctl.support.units import NS_PER_S
+
+MAX_NOTE_CHARS = 1000
+
+REASON = re.compile(r", (?:because|so that) .*")
+"""The end of a clause that says why chaosctl has adapted something."""
 
 
 def notes_of(run: StoredRun) -> list[Note]:
     """Return all notes, the most important first."""
-    summary = summary_of(run)
-    notes = [Note("Trouble", text) for text in summary.doubts]
-    notes += [Note("Adapted", row.value) for row in adapted_rows(run.recording)]
-    notes += [Note("Tested", row.value) for row in question_rows(run.recording)]
-    return notes + [Note("Untested", text) for text in summary.brief_limits]
+    recording, verdict = run.recording, run.verdict
+    if verdict is None:
+        return _labelled(DETAIL, recording.notes) + _labelled("Trouble", node_problems(run))
+    notes = [
+        *_notes_on_verdict(run, verdict),
+        *_labelled("Trouble", troubles_of(run, verdict)),
+        *_adapted_notes(recording),
+        *_untested_notes(run, verdict),
+        *_labelled("Why", _further_causes(run, verdict)),
+        *_labelled(DETAIL, _details(run, verdict)),
+    ]
+    labels: dict[str, str] = {}
+    for label, text in notes:
+        labels.setdefault(text, label)
+    return sorted((Note(label, text) for text, label in labels.items()), key=lambda note: note.label == DETAIL)
+
+
+def _labelled(label: str, texts: Iterable[str]) -> list[Note]:
+    return [Note(label, printable(text, MAX_NOTE_CHARS)) for text in texts if text]
+
+
+def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
+    """Return what the answer and the gate leave out of the reasons for a verdict."""
+    further_reasons = [reason for reason in verdict.reasons if reason not in verdict.why]
+    if verdict.verdict is not Verdict.UNKNOWN:
+        notes = _labelled(DETAIL, further_reasons)
+        if verdict.verdict is not verdict.expected and verdict.expected is not Verdict.PASS:
+            label = DETAIL if run.experiment.expect.violates else "Why"  # The gate names such checks.
+            notes += _labelled(label, [f'The file expects the verdict "{verdict.expected}".'])
+        return notes
+    _answer, _, advice = verdict.why.partition(". ")
+    is_settled = verdict.as_expected or any(command.label == "Decide" for command in commands_of(run))
+    return _labelled(DETAIL if is_settled else "Advice", [advice]) + _labelled("Trouble", further_reasons)
+
+
+def _adapted_notes(recording: Recording) -> list[Note]:
+    """Return one note with all that chaosctl has adapted. It has room for the reason only if there is one change."""
+    clauses = list(_adaptations(recording))
+    changes = clauses if len(clauses) == 1 else [REASON.sub("", clause) for clause in clauses]
+    return _labelled("Adapted", ["; ".join(changes)]) + _labelled(DETAIL, clauses)
+
+
+def _adaptations(recording: Recording) -> Iterator[str]:
+    info = recording.info
+    if info.setup.is_counterexample:  # It has neither the faults of its file nor real times.
+        return
+    yield from info.setup.adaptations
+    for chosen in events_of(recording, RateChosen):
+        unit = "scenarios" if events_of(recording, ScenarioLearned) else "requests"
+        yield f"a rate of {chosen.rate:g} {unit} per second, because of the warm-up"
+    for last in events_of(recording, FaultLengthened)[-1:]:
+        length, failover = (value_text(time_ns / NS_PER_S, "s") for time_ns in (last.length_ns, last.failover_ns))
+        why = f"a failover took {failover}" if last.failover_ns else "no step measures a failover"
+        yield f"faults of up to {length}, because {why}"
+
+    cut_short = []
+    for period in Phases.of(recording).faults:
+        has_end = period.row.fault.length() or period.row.fault.ends_at()
+        if has_end and period.is_cut_short and not period.row.stall_ns:  # A task stalls for its whole time anyway.
+            cut_short.append(period)
+    if cut_short and recording.complete:
+        yield f"{quoted_names(cut_short)} cut short at {info.load_end_ns / NS_PER_S:.4g} s, because the run was over"
+
+
+def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
+    """Return what limits a pass. No limit could undo a failure, and an unknown verdict claims nothing."""
+    texts = [largest_gaps(run.recording), *untested(run.recording)]
+    if may_hide_loss(run):
+        texts.insert(0, "lost writes: later writes could hide them")
+    if verdict.verdict is Verdict.PASS:
+        return _labelled("Untested", texts)
+    return _labelled(DETAIL, [f"Not tested: {text}." for text in texts if text])
+
+
+def _further_causes(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    """Yield the waivers and the defaults that have shaped the result."""
+    if verdict.waived:
+        yield f"Waived {', '.join(verdict.waived)}: {next(iter(verdict.waived.values()))}."
+    if any(gravity_of(check) is Gravity.LOST_DATA for check in failed_checks(run).values()):
+        crashes = [row for row in run.recording.faults if row.is_crash_start]
+        for name, why in run.recording.info.service.forgetful_servers.items():
+            if any(name in crash.targets for crash in crashes):
+                yield why
+    if not failed_checks(run) and (default := costly_default(run)):
+        yield f"{default}."
+
+
+def _details(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    recording = run.recording
+    load = recording.info.load
+    yield from recording.notes
+    yield verdict.disturbance
+    yield from node_problems(run)
+    yield from circumstances(recording)
+    if load.default_rate and not load.is_rate_lowered:
+        yield f"The rate of {load.default_rate:g}/s is the default."
+    if clients := CLIENT_KINDS.get(load.client_kind):
+        yield f"The load came from {clients}."
+    yield rejections_note(recording)
+    yield from undeclared_status_hints(recording)

@@ -24,7 +24,8 @@ def table_of(run: StoredRun) -> Table | None:
     phases = [ALL]
     if Phases.of(run.recording).faults:
         phases = [phase for phase in HEADINGS if phase == ALL or overall_value(run, "availability", phase)]
-    names = [*METRICS_BY_PHASE, "downtime", *run.recording.info.contract.cost_metrics, *run.experiment.highlight]
+    names = [*METRICS_BY_PHASE, "downtime", "dropped-requests"]
+    names += [*run.recording.info.contract.cost_metrics, *run.experiment.highlight]
     rows = []
     for name in dict.fromkeys(names):
         cells = [_cell(run, name, phase) for phase in phases]

@@ -84,7 +84,11 @@ class InFlightRequests:
                 return
             if self._report is None:
                 self._last_status_by_method[request.method] = status
-            elif request.signal_ns is not None and not self._is_new_error(request, status):
+            elif request.signal_ns is None:
+                return
+            elif self._is_new_error(request, status):
+                self._report({"type": "request_dropped", "status": status})
+            else:
                 after_ns = 0 if request.had_response else time.monotonic_ns() - request.signal_ns
                 self._report({"type": "request_finished", "after_ns": after_ns})
 

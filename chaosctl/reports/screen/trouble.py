@@ -1,0 +1,207 @@
+"""Sentences about what went wrong in a run, although no check or threshold has failed for it.
+
+    3 requests failed at startup: IndexError: the value does not fit
+    SIGTERM dropped 1 of 5 requests: it got a 503 and was retried.
+    n2 did not exit within 10 s of SIGTERM, and was killed.
+
+The caller must still pass them through `printable`.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.checks.liveness.majority_unavailable import single_points_of_failure
+from chaosctl.analysis.facts.drains import drains_of
+from chaosctl.analysis.facts.handovers import failed_handovers
+from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.analysis.verdict.overload import OVERLOADED, describe_overloads
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.wording import name_nodes
+from chaosctl.recording.calls import Call
+from chaosctl.recording.event_types.consensus import CommandRejected
+from chaosctl.recording.event_types.runner import Killed, LimitReached, Problem, StepRepeated
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.folder import read_log_tail, safe_join
+from chaosctl.recording.files.node_logs import LOG_DELAY_NS, has_timed_logs, read_node_logs
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
+from chaosctl.recording.recording import Recording
+from chaosctl.recording.spans import merge_spans, overlapping_spans
+from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.details.failed_requests import failures_without_fault
+from chaosctl.reports.details.log_quotes import STACK_FRAME, message_of
+from chaosctl.reports.details.slowness import lasting_slowness
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.screen.values import measured_text
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
+from chaosctl.support.text import shorten
+from chaosctl.support.units import to_ns
+
+ERROR_WORD = re.compile(r"error|exception|panic|fatal|abort|killed", re.IGNORECASE)
+"""Selects the line of a log to quote. It decides nothing."""
+
+MAX_QUOTE_CHARS = 90
+"""With the words before it, a quote fits two lines."""
+
+PROBLEM_PHRASES = {"died": "exited unexpectedly", "start-timeout": "was not ready in time"}
+
+
+def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
+    """Yield the sentences, the most important first. Some may be empty."""
+    recording = run.recording
+    checks = failed_checks(run).values()
+    if not any(check.has_exits for check in checks):
+        yield from node_problems(run)
+    yield _failed_requests(run)
+    yield _error_of_a_suspect(run, verdict)
+    yield _dropped_requests(recording)
+    yield _ignored_signals(recording)
+    yield _whole_cluster_stopped(run)
+    for event in events_of(recording, CommandRejected):
+        yield f'{event.node} rejected the command "{event.command}", because {event.why}.'
+    if not checks:
+        for _time_ns, command, nodes in failed_handovers(recording):
+            yield f'{name_nodes(nodes)} did not become leader after the command "{command}".'
+    if verdict.verdict is Verdict.PASS:
+        yield _two_leaders(run)
+        yield from single_points_of_failure(recording)
+        yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
+    yield from _distortions(recording, verdict)
+    for step in events_of(recording, StepRepeated):
+        yield f"The system stood still in {step.faults[0]}, so only a second try counts."
+
+
+def node_problems(run: StoredRun) -> Iterator[str]:
+    """Yield the first problem of each kind at each node, such as an exit or a malformed line."""
+    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict tells of a reached limit.
+    by_kind: dict[tuple[str, str], Problem] = {}
+    for problem in events_of(run.recording, *kinds):
+        by_kind.setdefault((problem.node, problem.name), problem)
+    for (node, name), problem in by_kind.items():
+        phrase = PROBLEM_PHRASES.get(name, f"had the problem {name}")
+        count = _problem_count(run, problem)
+        when = f"at {time_text(problem.time)}" if problem.time > 0 else "at startup"
+        if count > 1:
+            when = f"{count} times, first {when}"
+        yield join_nonempty(": ", f"{node} {phrase} {when}", problem.why, problem.line)
+
+
+def _problem_count(run: StoredRun, problem: Problem) -> int:
+    """Only the first problems have events. run.json counts all, but is untrusted and may have any shape."""
+    match run.metadata.get("problems"):
+        case {problem.node: {problem.name: int(count)}}:
+            return count
+    return 1
+
+
+def _failed_requests(run: StoredRun) -> str:
+    """Return how many requests failed before any fault, with the error that was logged meanwhile, or else their own."""
+    calls = failures_without_fault(run.recording)
+    if not calls:
+        return ""
+    counted = {call.invoked.index for call in demand_of(run.recording).calls}
+    when = "without a fault" if any(call.invoked.index in counted for call in calls) else "at startup"
+    error = _error_logged_during(run, calls) or calls[0].last.error_label or "no response"
+    return f"{count_text(len(calls), 'request')} failed {when}: {shorten(error, MAX_QUOTE_CHARS)}"
+
+
+def _error_logged_during(run: StoredRun, calls: Sequence[Call]) -> str:
+    # Both rows of a request of the preflight have the time 0, and `waited` tells how much earlier they were.
+    spans = merge_spans((call.due_ns, call.ended_ns - call.last.waited + LOG_DELAY_NS) for call in calls)
+    errors: Counter[str] = Counter()
+    for line in read_node_logs(run):
+        if overlapping_spans(spans, (line.time, line.time + 1)) and _is_error(line.text):
+            errors[message_of(line.text)] += 1
+    return max(reversed(errors), key=errors.__getitem__, default="")  # An exception follows the line that announces it.
+
+
+def _error_of_a_suspect(run: StoredRun, verdict: VerdictDocument) -> str:
+    """Return the last error of a program in the evidence. If logs have times, `log_quotes.py` has better lines."""
+    if verdict.verdict is Verdict.PASS or run.recording.info.subject_kind == "pattern" or has_timed_logs(run):
+        return ""
+    suspects = {evidence.node for check in verdict.checks.values() for evidence in check.evidence}
+    for node in filter(suspects.__contains__, run.recording.info.nodes):
+        if errors := list(filter(_is_error, read_log_tail(safe_join(run.folder, "nodes", node, "stderr.log")))):
+            return f"{node} logged: {shorten(errors[-1].strip(), MAX_QUOTE_CHARS)}"
+    return ""
+
+
+def _is_error(line: str) -> bool:
+    return bool(ERROR_WORD.search(line)) and not STACK_FRAME.match(line)
+
+
+def _dropped_requests(recording: Recording) -> str:
+    """Say how requests in flight were dropped. A retry hides that from the availability."""
+    drains = drains_of(recording)
+    count = sum(drain.dropped_count for drain in drains)
+    if not count:
+        return ""
+    statuses = [status for drain in drains for status in drain.error_statuses]
+    ways = [f"a {status}" for status in sorted(set(statuses))]
+    if len(statuses) < count:
+        ways.append("no response")
+    how = f"{'it' if count == 1 else 'they'} got {' or '.join(ways)}"
+    retried_count = sum(drain.retried_count for drain in drains)
+    if retried_count == count:
+        how += " and was retried" if count == 1 else " and were retried"
+    elif retried_count:
+        how += f", and a retry saved {retried_count}"
+    in_flight = count_text(sum(drain.in_flight_count for drain in drains), "open request")
+    return f"SIGTERM dropped {count} of {in_flight}: {how}."
+
+
+def _ignored_signals(recording: Recording) -> str:
+    grace_by_node = {}
+    for step in recorded_steps(recording):
+        fault = step.faults[0]
+        stop = fault.row.fault
+        if len(step.faults) > 1 or not (isinstance(stop, Crash) and stop.is_graceful_shutdown()):
+            continue
+        deadline_ns = fault.start_ns + to_ns(stop.kill_after)
+        for kill in events_of(recording, Killed):
+            if kill.node in fault.row.targets and deadline_ns <= kill.time <= step.end.time and step.end.has_recovered:
+                grace_by_node[kill.node] = stop.kill_after
+    if not grace_by_node:
+        return ""
+    nodes = name_nodes(sorted(grace_by_node))
+    return f"{nodes} did not exit within {min(grace_by_node.values()):g} s of SIGTERM, and had to be killed."
+
+
+def _whole_cluster_stopped(run: StoredRun) -> str:
+    """Return a sentence if a fault names a role, and stopped all nodes only because of the default placement."""
+    info = run.recording.info
+    if info.subject_kind != "pattern" or len(info.nodes) == 1 or run.experiment.system.roles:
+        return ""
+    for fault in Phases.of(run.recording).faults:
+        row = fault.row
+        role = row.fault.target
+        is_role = isinstance(role, str) and role in info.placement
+        if is_role and row.fault.stops_node_as and len(row.targets) == len(info.nodes):
+            advice = f'To stop one, write target = {{ random = "{role}" }}.'
+            return f'Every node has the role {role}, so "{row.name}" stopped them all. {advice}'
+    return ""
+
+
+def _two_leaders(run: StoredRun) -> str:
+    """Only the user knows whether that does damage in a real program. Without clients, the answer has it."""
+    info = run.recording.info
+    overlap = overall_value(run, "dual-leader-time")
+    if not (overlap and overlap.value and info.has_real_programs and info.load.has_clients):
+        return ""
+    return f"Two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}."
+
+
+def _distortions(recording: Recording, verdict: VerdictDocument) -> Iterator[str]:
+    """Yield what may have distorted the numbers, unless it is why the verdict is unknown."""
+    is_unknown = verdict.verdict is Verdict.UNKNOWN
+    if verdict.disturbance and not (is_unknown and verdict.why_cites_disturbance):
+        yield "The machine was too busy, so times and rates may be distorted."
+    # "unsteady" means that the system did not work even without faults, for which the reason names any overload.
+    if verdict.cause not in (OVERLOADED, "unsteady") and not recording.is_interrupted:
+        yield describe_overloads(recording)
+    if not (is_unknown and recording.info.timing.short_timeouts):
+        yield recording.info.timing.timeout_warning
