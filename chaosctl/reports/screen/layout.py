@@ -207,7 +207,7 @@ def _margin(label: str, width: int) -> Text:
 
 def _broken_command(margin: Text, command: str) -> Iterator[Text]:
     """Break a long command as a POSIX shell reads it. cmd.exe has another syntax, so there it stays one line."""
-    first, *words = re.findall(r"(?:--\S+ (?!--))?(?:'[^']*'|\S)+", command)
+    first, *words = re.findall(r"""(?:--\S+ (?!--))?(?:'[^']*'|"[^"]*"|\S)+""", command)
     line = Text.assemble(margin, first)
     for number, word in enumerate(words, 1):
         continuation = "" if number == len(words) else " \\"
