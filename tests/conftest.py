@@ -41,6 +41,7 @@ pytest.register_assert_rewrite(
     "tests.analysis.metrics.truths",
     "tests.analysis.verdict.judging",
     "tests.applications.execution.runs",
+    "tests.reports.printed",
     "tests.reports.run_files",
     "tests.services.experiment.service_files",
     "tests.services.requests.labelled_run",
@@ -234,6 +235,11 @@ class Run:
     @property
     def why(self) -> str:
         return " ".join([self.finished.verdict.why, *self.finished.verdict.reasons])
+
+    @property
+    def stored(self) -> StoredRun:
+        """The run as reports take it, but without a folder."""
+        return StoredRun(Path(), {}, self.finished.recording, self.finished.verdict, self.finished.metrics)
 
     def outcomes(self, f: str) -> list[str]:
         """Return how the operations of a kind ended, in order."""

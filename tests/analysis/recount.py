@@ -70,14 +70,34 @@ class History:
     def availability(self) -> float:
         return mean(each.is_ok and each.end - each.sent <= self._timeout for each in self._within_duration())
 
+    def availability_between(self, start: float, end: float) -> tuple[float, float] | None:
+        """Return the availability of the requests that were sent in this time, or None if it is unclear which count.
+
+        A success that waited for the end of a fault may count as a failure.
+        """
+        starts = [row["time"] / 1e9 for row in self._faults if row["phase"] == "applied"]
+        ends = [row["time"] / 1e9 for row in self._faults if row["phase"] == "healed"]
+        near = [each for each in self._load if each.sent < end and start <= each.end]
+        sent = [each for each in near if start <= each.sent]
+        if not sent or start < self._start or any(_spans_any(each, starts) for each in near):
+            return None
+        successes = [each for each in sent if each.is_ok and each.end - each.sent <= self._timeout]
+        return sum(not _spans_any(each, ends) for each in successes) / len(sent), len(successes) / len(sent)
+
     def p99_ms(self) -> tuple[float, float]:
         """Return the 99th percentile with and without the failures, in order."""
         requests = self._within_duration()
         percentiles = []
         for counted in (requests, [each for each in requests if each.is_ok or each.end - each.sent >= self._timeout]):
-            latencies_ms = sorted(1000 * (each.end - each.sent) for each in counted)
-            percentiles.append(latencies_ms[ceil(len(latencies_ms) * 99 / 100) - 1])
+            percentiles.append(_percentile_ms(counted, 99))
         return min(percentiles), max(percentiles)
+
+    def latency_ms(self, percent: int) -> float:
+        """Return a percentile as the reference defines it: a failure counts if it took longer than the successes."""
+        requests = self._within_duration()
+        of_successes_ms = _percentile_ms([each for each in requests if each.is_ok], percent)
+        counted = [each for each in requests if each.is_ok or 1000 * (each.end - each.sent) > of_successes_ms]
+        return _percentile_ms(counted, percent)
 
     def _within_duration(self) -> list[Request]:
         return [each for each in self._load if each.sent < self._duration]
@@ -99,6 +119,15 @@ class History:
             if is_isolated and row["time"] / 1e9 <= request.end and request.sent < ends[row["occurrence"]]:
                 return True
         return False
+
+
+def _percentile_ms(requests: list[Request], percent: int) -> float:
+    latencies_ms = sorted(1000 * (each.end - each.sent) for each in requests)
+    return latencies_ms[ceil(len(latencies_ms) * percent / 100) - 1]
+
+
+def _spans_any(request: Request, times: list[float]) -> bool:
+    return any(request.sent <= time <= request.end for time in times)
 
 
 def _rows(path: Path) -> list[dict]:

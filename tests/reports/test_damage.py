@@ -1,12 +1,11 @@
 """A report states the damage that happened, with its true amount, and no other."""
 
 import tomllib
-from pathlib import Path
 
 import pytest
 
-from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.summary.incidents import data_comparison
 from tests.conftest import EXPERIMENTS, text_of
 from tests.reports.recount import Recount
@@ -43,10 +42,6 @@ def expected_failures():
                 yield name
 
 
-def stored(run):
-    return StoredRun(Path(), {}, run.finished.recording, run.finished.verdict, run.finished.metrics)
-
-
 @pytest.mark.rows(ci={"name": IN_CI})
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", list(expected_failures()))
@@ -65,6 +60,12 @@ def test_each_stated_amount_is_what_a_recount_gives(shipped, name):
         else:
             assert anomaly.damage.amount in amounts, anomaly.text
 
+    screen = screen_of(shipped)
+    stated = {str(anomaly.damage.amount) for anomaly in anomalies}
+    checks = {anomaly.check for anomaly in anomalies}
+    for text in [screen.answer, *(line.value for line in screen.gate if line.name in checks)]:
+        assert stated & set(text.replace(",", "").split()), text
+
     if "conservation" in shipped.verdict.violated:
         *accounts, total = data_comparison(shipped).rows
         assert (total.expected, total.found) == (total.start, sum(recount.balances().values()))
@@ -75,7 +76,7 @@ def test_each_stated_amount_is_what_a_recount_gives(shipped, name):
 
 @pytest.mark.thorough
 def test_money_that_a_duplicate_created_can_be_spent_without_an_overdraft(simulate):
-    run = stored(simulate(DUPLICATES))
+    run = simulate(DUPLICATES).stored
     assert [anomaly.damage.amount for anomaly in found_anomalies(run)] == [50 + 7, 2]
     assert {row.name: row.difference for row in data_comparison(run).rows if row.is_wrong} == {
         "a1 on n2": 50,
