@@ -6,10 +6,13 @@ patterns. `make conformance` simulates all, and runs on processes those that sho
 
 import tomllib
 from functools import cache
+from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from tests.conftest import EXPERIMENTS, skip_at_end, text_of
+from tests.reports.printed import assert_fits_a_terminal
 from tests.services.backends.conftest import need
 
 SAMPLE = ["paxos/minority-partition", "raft-election/leader-crash"]
@@ -65,6 +68,16 @@ def choose_for_processes() -> list[str]:
 @pytest.mark.parametrize("name", SIMULATED)
 def test_an_experiment_ends_as_it_expects_in_simulation(shipped):
     assert shipped.verdict.as_expected, [shipped.verdict.why, *shipped.verdict.reasons]
+
+
+@pytest.mark.rows(ci={"name": ["base/microservices"]})
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", SIMULATED)
+def test_the_screen_of_an_experiment_fits_a_terminal(shipped):
+    """These experiments include one for each broken variant (test_broken.py)."""
+    results = Path("results")  # Any other folder would lengthen the commands.
+    results.symlink_to(shipped.folder.parent.parent)
+    assert_fits_a_terminal(replace(shipped, folder=results / shipped.folder.parent.name / shipped.folder.name))
 
 
 @pytest.mark.rows(ci={"name": SAMPLE})

@@ -6,8 +6,10 @@ from math import inf
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.reports.screen.layout import screen_text
+from chaosctl.reports.screen.layout import screen_lines, screen_text
 from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.wording.symbols import ASCII, UNICODE
+from chaosctl.support.text import text_width
 
 RANGE = re.compile(r"(?P<sign>[<≥] )?(?P<low>-?[\d.]+)(?:–(?P<high>-?[\d.]+))?")
 
@@ -53,3 +55,19 @@ def range_of(text):
     if match["sign"] == "≥ ":
         return number, inf
     return number, float(match["high"] or number)
+
+
+def assert_fits_a_terminal(run):
+    """Assert that the screen of a run fits 24 lines of 80 columns without a cut, in Unicode and in plain ASCII."""
+    screen = screen_of(run)
+    for symbols in (UNICODE, ASCII):
+        lines = [line.plain for line in screen_lines(screen, symbols)]
+        text = "\n".join(lines)
+        assert len(lines) <= 24, text
+        assert max(map(text_width, lines)) <= 80, text
+        assert symbols.ellipsis not in text, text
+        assert symbols is UNICODE or text.isascii(), text
+    assert 1 <= len(re.findall(r"\.(?: |$)", screen.answer)) <= 2, screen.answer
+    assert not (screen.table and screen.steps), "the steps take the place of the table"
+    assert len(screen.steps) <= 5
+    assert 1 <= len(screen.commands) <= 3
