@@ -10,17 +10,18 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.options import Results, parse_seconds
-from chaosctl.cli.output import print_json, print_text
+from chaosctl.cli.output import print_json
 from chaosctl.cli.progress import searching
-from chaosctl.cli.report import print_run
+from chaosctl.cli.searches import print_finding
 from chaosctl.experiment.library import find_experiment
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.recording.files.folder import EXPERIMENT_FILE, RUN_FILE
 from chaosctl.recording.files.run_lookup import find_runs
-from chaosctl.recording.files.search_documents import ShrinkDocument
 from chaosctl.recording.files.stored_run import StoredRun, read_run
-from chaosctl.reports.searches import shrink_text
+from chaosctl.reports.screen.layout import print_screen
+from chaosctl.reports.searches.shrink_screen import shrink_screen
+from chaosctl.reports.terminal.full import standard_console
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.recorded import recorded_experiment
@@ -54,7 +55,7 @@ def shrink(
     operations and nodes, and runs each candidate.
 
     A simulation must keep its gravest violation, and may get another seed. The result is a regression test, and the
-    report of its run. The search ends after a fixed amount of work, which takes about two minutes at most.
+    trace of its run. The search ends after a fixed amount of work, which takes about two minutes at most.
 
     A real system must fail all checks that the first run failed. It may not fail in every run, so chaosctl tries each
     candidate up to 3 times.
@@ -71,15 +72,13 @@ def shrink(
     if as_json:
         print_json(document)
     else:
-        print_shrunk(document, show_changes=show_all)
+        smallest = read_run(Path(document["run"])) if "run" in document else None
+        screen = shrink_screen(document, smallest, show_all=show_all)
+        if show_all:
+            print_screen(screen, standard_console(), is_whole=True)
+        else:
+            print_finding(screen, smallest)
     raise typer.Exit(ExitCode.PASSED)
-
-
-def print_shrunk(document: ShrinkDocument, *, show_changes: bool = False) -> None:
-    """Print what shrinking has found. A simulation ends with the report of its smallest run."""
-    print_text(shrink_text.render(document, show_changes=show_changes) + "\n")
-    if "run" in document:
-        print_run(read_run(Path(document["run"])))
 
 
 def _time_limit_s(seconds: str | None, experiment: Experiment) -> float:

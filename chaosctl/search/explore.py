@@ -11,16 +11,17 @@ Only a simulation reaches the same sites again, so nodes on processes get only t
 thresholds, only those that forbid damage apply (`kept_thresholds.py`).
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.nemeses import default_slot_s, schedule_faults, untimed_faults
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
+from chaosctl.node.pattern import Tolerated
 from chaosctl.node.seeds import random_stream
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.result import RunResult
@@ -76,6 +77,7 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     is_simulated = plan.subject.default_runtime == "simulation"
     if options.limit and not is_simulated:
         raise BadInput(f"--limit: {experiment.name} runs on processes, where it gets no single faults. Use --seeds.")
+    skips_own_faults = experiment.faults != operator_commands(experiment)
     if not (is_simulated or experiment.faults):
         experiment = _with_nemeses(plan)
     has_swarm = has_storms(experiment) or experiment.swarm or experiment.faults != operator_commands(experiment)
@@ -84,8 +86,9 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
     state = Sweep(
         experiment, SweepOptions(options.first_seed or 0, count, seconds, until_fail=True, is_exploration=True)
     )
+    state.skips_own_faults = skips_own_faults
     if count == 0:
-        state.notes.append("Not tried: random faults. With a script, chaosctl varies only the faults of the file.")
+        state.leave_out("random faults", "with a script, chaosctl varies only the faults of the file")
     if not is_simulated:
         state.notes.append("On real processes, chaosctl varies only the file's faults, or else pauses and partitions.")
 
@@ -95,18 +98,29 @@ def explore_nodes(plan: Plan, options: ExploreOptions, results: Path, display: D
         if seconds:
             seconds = max(seconds / 2, seconds - state.wall_s)
         runner.run_seeds(seconds, singles[: options.limit or options.seeds])
-    state.notes += _notes_on_handovers(state, plan)
+    _note_coverage(state, plan)
     return state
 
 
-def _notes_on_handovers(state: Sweep, plan: Plan) -> Iterator[str]:
-    """Say how often each manual failover was tried, because a pass says nothing about one that never happened."""
+def _note_coverage(state: Sweep, plan: Plan) -> None:
+    """Record what no run has tried, because a pass says nothing about that."""
     roles = plan.subject.pattern.roles.values() if plan.subject.pattern else ()
     for command in dict.fromkeys(chain.from_iterable(role.handover_commands for role in roles)):
         if count := sum(command in result.commands for result in state.results):
-            yield f'Manual failover: the operator sent "{command}" in {count:,} {plural(count, "run")}.'
+            state.coverage.append(
+                f'Manual failover: the operator sent "{command}" in {count:,} {plural(count, "run")}.'
+            )
         else:
-            yield f'Not tried: a manual failover, because no run sent "{command}".'
+            state.leave_out(f'a manual failover by "{command}"', "no run sent that command")
+    if state.experiment.network.ordered and not state.is_varied("network.ordered"):
+        state.leave_out("reordering", "the links keep their order (network.ordered)")
+    if plan.subject.default_runtime != "simulation":
+        return  # Only a simulated swarm chooses its faults by what the pattern claims to tolerate.
+    if "crash-all" not in plan.subject.tolerates and not any("crash" in result.faults for result in state.results):
+        state.leave_out("crashes", "with fewer than 3 nodes, a pattern must tolerate crash-all to get any")
+    for name in get_args(Tolerated):
+        if name not in plan.subject.tolerates:
+            state.leave_out(name, "Pattern.tolerates does not name it")
 
 
 def _single_fault_jobs(runner: SweepRunner, seconds: float | None) -> list[SeedJob]:
@@ -115,7 +129,7 @@ def _single_fault_jobs(runner: SweepRunner, seconds: float | None) -> list[SeedJ
     without_faults = SeedJob(dump(state.experiment), state.experiment.seed or 0, schedule=())
     runner.run_schedules([without_faults], seconds and seconds / 2)
     if not state.with_verdict("pass"):
-        state.notes.append("Not tried: single faults, because they need a passing fault-free run.")
+        state.leave_out("single faults", "they need a passing fault-free run")
         return []
 
     plan = plan_of(without_faults)

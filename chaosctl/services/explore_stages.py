@@ -18,7 +18,7 @@ the exit code.
 import math
 import shutil
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -38,8 +38,7 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.folder import REPRODUCTION_FILE, write_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.details.limits import untested_notes
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.details.limits import not_tried, untested_notes
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
@@ -60,6 +59,7 @@ from chaosctl.services.experiment.timetable import STEP_INTERVAL_S
 from chaosctl.services.experiment.watched_files import why_no_crash_points
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput
+from chaosctl.support.text import as_clause
 from chaosctl.support.units import NS_PER_S
 
 RUN_S = 120.0
@@ -89,10 +89,12 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
         raise BadInput(f"{experiment.name}: {problem}")
     if experiment.workload.script:
         raise BadInput(f"{experiment.name}: `explore` needs a continuous load. Remove workload.script.")
-    if not _has_default_plan(experiment):
+    has_default_plan = _has_default_plan(experiment)
+    if not has_default_plan:
         plan = _with_faults(plan, _whole_default_plan(plan).faults, plan.seed)
 
     sweep = Sweep(experiment, SweepOptions(plan.seed, count=None, is_exploration=True), is_series=True)
+    sweep.skips_own_faults = bool(experiment.faults) and not has_default_plan
     search = PointSearch(
         experiment, random_stream(plan.seed, "points"), is_thorough=bool(options.seconds), max_trials=options.limit
     )
@@ -105,11 +107,16 @@ def explore_service(plan: Plan, options: ExploreOptions, _results: Path, display
             drawn_plan(plan, plan.seed, RUN_S)
         first = runs.run_to_verdict(plan, DEFAULT_PLAN)
         runs.save_reproduction(first)
-        sweep.notes += untested_notes(first.recording, tried_elsewhere=[CRASH_POINTS])
+        untried = not_tried(first.recording)
+        sweep.notes += untested_notes(first.recording, tried_elsewhere=untried)
+        for name, why in untried.items():
+            if name != CRASH_POINTS:
+                sweep.leave_out(name, as_clause(why))
         points.check_if_possible()
         _share_time(options.seconds or math.inf, runs, points, drawn)
 
-    sweep.notes += [*points.notes(), *drawn.notes()]
+    points.note_coverage()
+    drawn.note_coverage()
     return sweep
 
 
@@ -237,14 +244,17 @@ class _PointRuns:
         else:
             self._run_survey(limit_s)
 
-    def notes(self) -> Iterator[str]:
-        if self._has_surveyed:
-            yield from self.search.coverage().notes()
-            if why := why_loss_is_allowed("crash", self.search.experiment.expect.promises):
-                yield f"The crash points tested only that the program restarts and recovers, because {why}."
-        else:
-            why_ended = "a run failed first" if self.runs.sweep.has_failed else "the time limit was reached"
-            yield f"Not tried: crash points ({self._why_impossible or why_ended})."
+    def note_coverage(self) -> None:
+        sweep = self.runs.sweep
+        if not self._has_surveyed:
+            why_ended = "a run failed first" if sweep.has_failed else "the time limit was reached"
+            sweep.leave_out(CRASHES_AT_POINTS, self._why_impossible or why_ended)
+            return
+        coverage = self.search.coverage()
+        sweep.coverage += coverage.notes()
+        sweep.untried[:0] = coverage.untried()
+        if why := why_loss_is_allowed("crash", self.search.experiment.expect.promises):
+            sweep.notes.append(f"The crash points tested only that the program restarts and recovers, because {why}.")
 
     def _run_survey(self, limit_s: float) -> None:
         plan = self._plan_of(self.search.survey(), limit_s)
@@ -316,10 +326,10 @@ class _DrawnRuns:
         first_plan = self.runs.first_plan
         run = self.runs.run_to_verdict(drawn_plan(first_plan, first_plan.seed + self._count, limit_s), DRAWN_STEPS)
         self.runs.save_reproduction(run)
-        self._note_coverage(run)
+        self._track_faults(run)
 
-    def _note_coverage(self, run: RunResult) -> None:
-        """Add to `_left_out` and `_tried`. The `notes` name a fault only if one run left it out and none tried it."""
+    def _track_faults(self, run: RunResult) -> None:
+        """Add to `_left_out` and `_tried`. A fault is untried only if one run left it out and none tried it."""
         steps = steps_of(run.plan.experiment.faults)
         drawn_names = fault_names(run.plan.experiment.faults)
         skipped = {event.fault for event in events_of(run.recording, NotTried) if event.why != TIME_IS_USED}
@@ -332,19 +342,17 @@ class _DrawnRuns:
                 if fault.name not in untested:
                     self._tried |= {fault.kind, _without_number(fault.name or "")}
 
-    def notes(self) -> Iterator[str]:
+    def note_coverage(self) -> None:
+        sweep = self.runs.sweep
         if not self.runs.spent_s[DRAWN_STEPS]:
-            yield "Not tried: random fault schedules. They need time after the default plan, such as --time 10m."
+            sweep.leave_out(DRAWN_STEPS, "they need time after the default plan, such as --time 10m")
         if untried := sorted(self._left_out - self._tried):
-            yield f"Not tried in random fault schedules: {', '.join(untried)}."
+            sweep.coverage.append(f"Not tried in random fault schedules: {', '.join(untried)}.")
 
 
 def _result_of(run: RunResult, kind: str) -> SeedResult:
-    """Return the result of a run. For a failure, it has the sentences of the report, the worst harm first."""
     result = SeedResult.of_run(run.plan.seed, run)
     result.chosen_faults = kind
-    if result.verdict == "fail" and run.folder:
-        result.why, *result.details = summary_of(read_run(run.folder)).reasons or [result.why]
     return result
 
 

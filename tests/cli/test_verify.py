@@ -49,16 +49,16 @@ GREETING = Pattern(
 def test_pass_says_how_far_it_holds():
     Path("tcc.toml").write_text(TINY_TCC)
 
-    text = stdout_of("verify tcc.toml")
+    stdout_of("verify tcc.toml")
     stdout_of("report --html")
 
-    assert re.search(r"operations +timers +crashes +duplicates +slow fsyncs +states\n +1 +0 +0 +0 +0 +\d+", text)
-    for report in (text, Path("results/tcc/verify/verify.html").read_text()):
-        for words in ("No violation within these bounds", "1. transfer", "atomic-commit", "assumptions"):
+    document = json.loads(Path("results/tcc/verify/verify.json").read_text())
+    assert [bounds["operations"] for bounds in document["finished"]] == [1]
+    for report in (stdout_of("report --all tcc"), Path("results/tcc/verify/verify.html").read_text()):
+        for words in (document["answer"], "transfer", "atomic-commit", "progress", "Stalls were not tried"):
             assert words in report
-        assert re.search("needs a quiescent final state: .*progress", report)
     assert "tcc/verify/verify.html" in Path("results/index.html").read_text()
-    assert schema_errors("verify", json.loads(Path("results/tcc/verify/verify.json").read_text())) == []
+    assert schema_errors("verify", document) == []
 
 
 def test_too_little_memory_gives_no_verdict():
@@ -128,10 +128,10 @@ def test_steps_are_listed_with_the_words_of_nodes_escaped(claim, exit_code):
     text = stdout_of("verify greeting.toml --html", exit_code)
 
     assert '1  n2 receives hello from n1: text "<img>' in text
-    report = stdout_of(re.search("Diagram: chaosctl (.*)", text)[1])
+    report = stdout_of(re.search("More +chaosctl (.*)", text)[1])
     assert "exits unexpectedly: " in report
     assert "\x1b" not in text + report
-    stdout_of(re.search("Reproduce: chaosctl (.*)", text)[1])
+    stdout_of(re.search("Repeat +chaosctl (.*)", text)[1])
     for page in ("verify/verify.html", "latest/report.html"):
         assert "<img>" not in Path("results/greeting", page).read_text()
 
@@ -164,5 +164,5 @@ def test_log_shows_progress_and_sigterm_prints_what_is_known():
 
     assert re.match(r"[\d,]+ states, [\d,]+ seeds; finished: operations 1", progress)
     assert process.returncode == ExitCode.INTERRUPTED
-    assert stdout.count("Interrupted.") == 1
-    assert "slow fsyncs" in stdout
+    assert stdout.count("INTERRUPTED") == 1
+    assert "slow_syncs" in stdout

@@ -4,10 +4,12 @@ A sweep runs one experiment with many seeds, and logs each result. Most tests ru
 `unknown` build the result of a seed.
 """
 
+from pathlib import Path
+
 import pytest
 
 from chaosctl.experiment.load import load
-from chaosctl.reports.searches.sweep_text import metric_rows, seed_lines
+from chaosctl.reports.searches.sweep_screen import sweep_screen
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool.local import JobFailure
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
@@ -233,6 +235,7 @@ def test_document_has_metric_quantiles(passing_experiment):
     document = as_document(sweep_with(passing_experiment, *values), {})
     assert document["metrics"]["availability/all"] == {
         "unit": "share",
+        "better": "higher",
         "seeds": 100,
         "min": 0.01,
         "p5": 0.05,
@@ -261,13 +264,9 @@ def test_errors_with_one_cause_are_shown_once_with_the_log_of_the_first(passing_
         RunError("the disk is full"),
     ]
     results = [SeedResult.of_error(seed, error) for seed, error in enumerate(errors)]
-    lines = seed_lines(as_document(sweep_with(passing_experiment, *results), {}), width=80)
-    assert [line.strip() for line in lines if line] == [
-        "seeds that could not be run: 3",
-        "2  n1 ended  (seed 0)",
-        "n1: cannot bind 4001",
-        "1  the disk is full  (seed 2)",
-    ]
+    document = as_document(sweep_with(passing_experiment, *results), {})
+    assert [group["seeds"] for group in document["errors"]] == [[0, 1], [2]]
+    assert [step.text for step in sweep_screen(document, Path("results")).steps] == ["n1: cannot bind 4001"]
 
 
 SERVICE = """name = "real"
@@ -316,5 +315,6 @@ def test_a_quantile_that_an_unended_outage_may_raise_is_a_lower_bound(passing_ex
     key = "recovery-after-fault/all"
     results = [passed(seed, metrics={key: seconds}) for seed, seconds in enumerate([1.0, 2.0, 3.0, 4.0, 5.0])]
     results[3].lower_bounds = (key,)
-    metrics = as_document(Sweep(passing_experiment, SweepOptions(), results), {})["metrics"]
-    assert metric_rows(metrics, [key])[1] == ["recovery-after-fault", "1 s", "1 s", "3 s", ">= 5 s", ">= 5 s"]
+    document = as_document(Sweep(passing_experiment, SweepOptions(), results), {})
+    [row] = sweep_screen(document, Path("results"), show_all=True).table.rows
+    assert row == ["recovery-after-fault", "1.00 s", "1.00 s", "3.00 s", "≥ 5.00 s", "≥ 5.00 s"]

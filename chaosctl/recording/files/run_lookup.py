@@ -58,16 +58,21 @@ def runs_of(experiment: Path) -> list[Path]:
     return sorted(_runs_in(experiment), key=_start_order)
 
 
+def experiment_folders(name: str, results: Path) -> list[Path]:
+    """Return the folders that a name may mean, as far as they exist. Its own path comes first."""
+    return [path for path in (Path(name), *_folders_by_name(name, results)) if os.path.isdir(path)]
+
+
+def _folders_by_name(name: str, results: Path) -> list[Path]:
+    """A name such as "paxos" may be short for a built-in experiment, and may also name one of the user's own."""
+    return [results / name, *(results / each.replace("/", "-") for each in (name, resolve_name(name)) if each)]
+
+
 def _find_run(name: str, results: Path) -> Path:
     if name == LATEST_LINK and not Path(name).exists():
         return _newest_run(results)
 
-    # A name such as "paxos" may be short for a built-in experiment, and may also name one of the user's experiments. We
-    # look in the folders of both, and take the newer run.
-    experiments = [results / each.replace("/", "-") for each in (name, resolve_name(name)) if each]
-    as_written = [Path(name)]
-    in_results = [results / name, *experiments]
-    for paths in (as_written, in_results):
+    for paths in ([Path(name)], _folders_by_name(name, results)):
         try:
             found = [_run_at(_follow_latest_link(path, results)) for path in paths]
         except (OSError, ValueError) as error:  # ValueError: a null byte in the name, or a `latest` that is no text.

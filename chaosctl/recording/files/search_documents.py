@@ -8,6 +8,9 @@ These commands run an experiment many times. A *worker* is a process that does s
 These fields mean the same in every document:
 
 - `schema`: the version of the document's layout.
+- `headline`, `subject` and `answer`: the first two lines of the screen, such as "PASS", ["raft", "3 nodes"] and
+  "20 of 20 seeds passed."
+- `newest_run`: the name of the experiment's last run when the search ended. It tells whether a run came later.
 - `expected`: the verdict that the experiment file expects.
 - `violates`: the checks and thresholds that failed. `why` is the reason for the verdict.
 - `wall_s`: the real time that the command took.
@@ -41,7 +44,7 @@ class FailureGroup(SeedGroup):
 
     violates: str
     details: list[str]
-    """For a service, the sentences that follow `why`, such as its last file calls."""
+    """For a service, the sentences that follow `why`, such as that no single crash reproduced it."""
     file: str
 
 
@@ -65,7 +68,10 @@ class SweepDocument(TypedDict):
 
     schema: int
     experiment: str
-    system: str
+    subject: list[str]
+    headline: NotRequired[str]
+    answer: NotRequired[str]
+    newest_run: NotRequired[str]
     runtime: str
     expected: str
     as_expected: bool
@@ -81,8 +87,16 @@ class SweepDocument(TypedDict):
     runs: dict[str, int]
     """How many runs of `explore` had "no fault", "a single fault", "the default plan" and "random faults"."""
     untried_single_faults: int
+    skips_own_faults: bool
+    """Whether the file has faults that no run of `explore` had as they are written."""
+    untried: list[str]
+    """What else `explore` has not tried, each in a few words."""
     notes: list[str]
-    """Sentences on what else was not tried or not checked."""
+    """Sentences on what limits the worth of a pass."""
+    coverage: list[str]
+    """Sentences that say in detail what was tried, and why the rest was not."""
+    arguments: NotRequired[list[str]]
+    """The last arguments of a command that runs the same experiment."""
     earlier: int
     """How many of the seeds were resumed from an earlier sweep."""
     passed: int
@@ -96,7 +110,13 @@ class SweepDocument(TypedDict):
     unknown_reasons: list[str]
     thresholds: list[SweptThreshold]
     """In the order of the file."""
+    failed_checks: dict[str, int]
+    """In how many runs each check has failed, if in any."""
+    passed_checks: list[str]
+    """The checks that have passed in every run with a verdict, and in every run that may have found a bug."""
     groups: list[FailureGroup]
+    worst: SeedGroup | None
+    """Of a sweep that had no failure, the seed with the longest downtime, and then the lowest availability."""
     shrunk: NotRequired["ShrinkDocument"]
     """The smallest version of the failure that `explore` has found in a simulation."""
     unknown: list[SeedGroup]
@@ -109,12 +129,11 @@ class SweepDocument(TypedDict):
     leader_changes: int
     never_occurred: dict[str, list[str]]
     """The "messages", "events" and "points" of a pattern that no seed of a swarm has reached."""
-    not_tolerated: list[str]
-    """The faults that a swarm did not bring, because the pattern does not claim to tolerate them."""
-    ordered_links: bool
-    """Whether the links kept their order in all seeds, so that none has tried to reorder messages."""
     metrics: dict[str, dict[str, Any]]
-    """For each metric, its `unit`, the number of `seeds`, and the quantiles. `at_least` names lower bounds."""
+    """For each metric, its `unit`, which direction is `better`, the number of `seeds`, and the quantiles.
+
+    `at_least` names the quantiles that may be higher. `lower_bounds` and `upper_bounds` enclose those that are rough.
+    """
     is_closed_loop: bool
     """Whether the workload has no rate. Availability is then a share of the clients' time."""
     client_kind: str
@@ -188,7 +207,10 @@ class VerifyDocument(TypedDict):
 
     schema: int
     experiment: str
-    system: str
+    subject: list[str]
+    headline: NotRequired[str]
+    answer: NotRequired[str]
+    newest_run: NotRequired[str]
     verdict: str
     why: str
     expected: str

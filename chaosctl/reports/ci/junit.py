@@ -25,8 +25,11 @@ from chaosctl.reports.details import tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.tables import ResultLine
-from chaosctl.reports.searches import baseline_text, sweep_text
+from chaosctl.reports.screen.blocks import Screen
+from chaosctl.reports.screen.layout import screen_text
+from chaosctl.reports.searches import baseline_text
 from chaosctl.reports.searches.search_result import read_search_result
+from chaosctl.reports.searches.sweep_screen import threshold_line
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
@@ -45,9 +48,9 @@ def render(runs: Iterable[StoredRun], errors: Mapping[str, str]) -> str:
     return _document([_suite_of(run) for run in runs], errors)
 
 
-def render_sweeps(sweeps: Mapping[str, SweepDocument], errors: Mapping[str, str]) -> str:
+def render_sweeps(sweeps: Mapping[str, tuple[SweepDocument, Screen]], errors: Mapping[str, str]) -> str:
     """Like `render`, for sweeps by their files. Those name the suites, because two experiments may share a name."""
-    return _document([_suite_of_sweep(file, document) for file, document in sweeps.items()], errors)
+    return _document([_suite_of_sweep(file, *sweep) for file, sweep in sweeps.items()], errors)
 
 
 def _document(results: Iterable[Element], errors: Mapping[str, str]) -> str:
@@ -116,7 +119,7 @@ def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines
         SubElement(case, "system-out").text = "\n".join([*notes, row.text, *lines])
 
 
-def _suite_of_sweep(file: str, document: SweepDocument) -> Element:
+def _suite_of_sweep(file: str, document: SweepDocument, screen: Screen) -> Element:
     name = printable(file)
     suite = Element("testsuite", name=name, time=f"{document['wall_s']:.3f}")
     case = SubElement(suite, "testcase", classname=name, name="verdict")
@@ -124,13 +127,12 @@ def _suite_of_sweep(file: str, document: SweepDocument) -> Element:
         result = SubElement(case, "system-out")
     else:
         tag = "failure" if document["exit_code"] == ExitCode.REGRESSED else "error"
-        result = SubElement(case, tag, message=" ".join(sweep_text.summary(document)), type="verdict")
-    result.text = sweep_text.render(document, UNICODE)
+        result = SubElement(case, tag, message=screen.answer, type="verdict")
+    result.text = screen_text(screen, is_whole=True)
 
     for threshold in document["thresholds"]:
-        case = SubElement(suite, "testcase", classname=f"{name}.thresholds", name=sweep_text.threshold_label(threshold))
-        verdict = sweep_text.threshold_verdict(threshold)
-        text = sweep_text.threshold_text(threshold)
+        verdict, label, text = threshold_line(document, threshold)
+        case = SubElement(suite, "testcase", classname=f"{name}.thresholds", name=label)
         if verdict == "unknown":
             SubElement(case, "skipped", message=f"unknown: {text}")
         elif verdict == "fail" and not document["as_expected"]:

@@ -1,8 +1,7 @@
 """Reports as one HTML file that needs no network, and is readable in light and dark, in print and by keyboard.
 
 - page.py renders one run. cards.py, tracks.py and plots.py supply its first screen.
-- sweep_page.py and compare_page.py render the commands that make many runs. They build their pages
-  from the tables in search_page.py and compare_table.py.
+- search_page.py and compare_page.py render the commands that make many runs.
 - index.py and trends.py render the overview of a results folder.
 - sequence.py, log.py, log_steps.py and states.py collect what templates/page.js draws as a sequence diagram.
 - The other modules compute the coordinates of SVG pictures.

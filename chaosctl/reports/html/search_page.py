@@ -1,54 +1,16 @@
-"""The parts from which the HTML pages of `sweep`, `explore`, `verify` and `compare` are built.
-
-These commands are called searches, because they run an experiment many times: with many seeds, with many faults, or in
-several variants.
-
-The page of the first three is a `Header` and a list of `TitledTable`s, which templates/search.html.j2 draws. A table
-without rows is left out, and one with `is_folded` starts collapsed. Every page may link to the pages of single runs,
-which `write_run_page` writes.
-"""
+"""The HTML page of `sweep`, `explore` and `verify`: the screen with all its details, and links to single runs."""
 
 import os
-from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
 from urllib.parse import quote
 
 from chaosctl.recording.files.folder import HTML_REPORT_FILE, write_text
 from chaosctl.recording.files.stored_run import read_run
-from chaosctl.reports.html.page import render, render_template, tone_of
-from chaosctl.reports.searches import Headline
+from chaosctl.reports.html.page import render, render_template
+from chaosctl.reports.searches.finished_search import FinishedSearch
 
 WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
-
-
-@dataclass(frozen=True)
-class Header:
-    """The verdict at the top of a page, and the sentences below it."""
-
-    headline: Headline
-    exit_code: int
-    lines: list[str]
-    tested: str
-    """The line that names the system under test."""
-
-    @property
-    def tone(self) -> str:
-        return tone_of(self.headline.verdict, self.exit_code)
-
-
-@dataclass(frozen=True)
-class TitledTable:
-    """A titled table. A row with a single cell is a section heading. `commands` may have a command for each row."""
-
-    title: str
-    heads: Sequence[str]
-    rows: Sequence[Sequence["str | RunLink"]]
-    note: str = ""
-    kind: Literal["texts", "numbers"] = "texts"
-    is_folded: bool = False
-    commands: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -59,10 +21,12 @@ class RunLink:
     href: str
 
 
-def render_search_page(search_name: str, header: Header, tables: Iterable[TitledTable]) -> str:
-    """Render the tables that have rows."""
-    shown = [table for table in tables if table.rows]
-    return render_template("search.html.j2", title=f"{search_name}: {header.headline}", header=header, tables=shown)
+def search_page(search: FinishedSearch) -> str:
+    """Return the page, for a folder beside the runs. Also write a page for each of its runs that still exists."""
+    screen, whole = search.screen(), search.screen(show_all=True)
+    links = [write_run_page(run, search.folder / "search") for run in search.kept_runs()]
+    title = f"{screen.headline.label}: {screen.headline.name}"
+    return render_template("search.html.j2", title=title, screen=screen, whole=whole, links=links)
 
 
 def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:

@@ -23,7 +23,7 @@ from chaosctl.recording.files.search_documents import CompareDocument, SweepDocu
 from chaosctl.recording.files.stored_run import StoredRun, read_results
 from chaosctl.recording.files.verdict_document import VerdictDocument
 from chaosctl.reports.details.tables import unit_of
-from chaosctl.reports.searches import sweep_text
+from chaosctl.reports.searches.sweep_screen import QUANTILES
 from chaosctl.reports.summary.rows import SummaryRow
 from chaosctl.reports.summary.summary import summary_of
 from chaosctl.reports.wording.formatting import format_rounded, scope_label, with_uncertainty
@@ -104,7 +104,7 @@ def of_sweep(document: SweepDocument) -> list[Trend]:
             continue
         spread = document["metrics"][f"{name}/all"]
         samples: dict[str, TrendSample] = {}
-        for quantile in sweep_text.QUANTILES:
+        for quantile in QUANTILES:
             is_lower_bound = quantile in spread.get("at_least", ())
             upper_bound = spread.get("upper_bounds", {}).get(quantile, 0)
             samples[quantile] = TrendSample(quantile, spread[quantile], is_lower_bound, upper_bound=upper_bound)

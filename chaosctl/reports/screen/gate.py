@@ -19,6 +19,8 @@ from chaosctl.support.text import printable
 
 MAX_RULED_OUT = 2
 
+NO_THRESHOLDS = GateLine(None, "no thresholds", "so downtime and latency have no limit")
+
 
 def gate_of(run: StoredRun) -> list[GateLine]:
     """Return the failed and the undecided checks, each threshold, and one line for the checks that have passed."""
@@ -31,7 +33,7 @@ def gate_of(run: StoredRun) -> list[GateLine]:
         lines.append(GateLine(threshold.result, threshold_text(threshold, unit_of(run, threshold.metric)), value))
     lines += _passed_checks(run, verdict)
     if verdict.verdict is Verdict.PASS and not verdict.thresholds and not run.recording.info.load.is_scripted:
-        lines.append(GateLine(None, "no thresholds", "so downtime and latency have no limit"))
+        lines.append(NO_THRESHOLDS)
     return [GateLine(result, printable(name), printable(value)) for result, name, value in lines]
 
 

@@ -4,15 +4,13 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 from chaosctl.analysis.metrics import load, position_in_reports
 from chaosctl.analysis.metrics.vulnerable_step import describe_misses
 from chaosctl.analysis.verdict.result import SEVERITY_ORDER
 from chaosctl.analysis.verdict.thresholds import threshold_of, without_result
 from chaosctl.experiment.model import Threshold
-from chaosctl.experiment.system_text import system_with_options
-from chaosctl.node.pattern import Tolerated
 from chaosctl.recording.files.folder import EXPERIMENT_FILE, REPRODUCTION_FILE, SCHEMA_VERSION
 from chaosctl.recording.files.measurements import MetricKey
 from chaosctl.recording.files.search_documents import FailureGroup, SeedGroup, SweepDocument, SweptThreshold
@@ -51,7 +49,7 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
     return {
         "schema": SCHEMA_VERSION,
         "experiment": state.experiment.name,
-        "system": _system_text(state),
+        "subject": _subject(state),
         "runtime": subject_of(state.experiment).default_runtime,
         "expected": state.experiment.expect.verdict,
         "as_expected": code == ExitCode.PASSED,
@@ -63,7 +61,10 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "seeds": len(state.results) + len(state.worker_crashes),
         "runs": dict(runs_by_kind),
         "untried_single_faults": untried_single_faults,
+        "skips_own_faults": state.skips_own_faults,
+        "untried": state.untried,
         "notes": _notes(state),
+        "coverage": state.coverage,
         "earlier": state.resumed_count,
         "passed": len(state.with_verdict("pass")),
         "failed": len(state.with_verdict("fail")),
@@ -72,6 +73,11 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "unknown_reasons": state.unknown_reasons(),
         "unexcused": state.gate.unexcused_texts(state.as_runs()),
         "thresholds": [_swept_threshold(threshold, state) for threshold in state.experiment.expect.thresholds],
+        "failed_checks": dict(
+            Counter(name for result in state.with_verdict("fail") for name in result.failures.checks)
+        ),
+        "passed_checks": _passed_checks(state),
+        "worst": _seed_group([worst]) if (worst := state.worst_run()) else None,
         "groups": [_failure_group(name, group, failure_folders) for name, group in state.failure_groups().items()],
         "unknown": _groups_by_cause(state.with_verdict("unknown")),
         "errors": _groups_by_cause(state.with_verdict(RUN_ERROR_VERDICT)),
@@ -79,8 +85,6 @@ def as_document(state: Sweep, failure_folders: Mapping[str, Path]) -> SweepDocum
         "faults": dict(faults_by_kind.most_common()),
         "leader_changes": sum(result.leader_changes for result in state.results),
         "never_occurred": state.never_occurred(),
-        "not_tolerated": _not_tolerated(state),
-        "ordered_links": bool(state.experiment.network.ordered) and not _is_chosen("network.ordered", state),
         "metrics": {} if state.options.is_exploration else _metric_quantiles(state.results),
         "is_closed_loop": state.experiment.is_closed_loop,
         "client_kind": state.experiment.client_kind,
@@ -95,27 +99,21 @@ def _notes(state: Sweep) -> list[str]:
     misses = describe_misses([result.missed_step for result in state.results])
     if not misses or state.options.is_exploration:  # The user cannot aim the faults that `explore` draws.
         return state.notes
-    return [*state.notes, f"Note: {misses}"]
+    return [*state.notes, misses]
 
 
-def _system_text(state: Sweep) -> str:
+def _subject(state: Sweep) -> list[str]:
     """Name the system, without its number of nodes if the seeds choose that."""
-    system = state.experiment.system
-    if _is_chosen("system.nodes", state):
-        return system_with_options(system.subject, system.broken_variant, system.shown_options())
-    return system.text()
+    is_simulated = subject_of(state.experiment).default_runtime == "simulation"
+    runtime = "simulated" if is_simulated else "real processes"
+    return state.experiment.system.headline_parts(runtime, has_fixed_size=not state.is_varied("system.nodes"))
 
 
-def _is_chosen(key: str, state: Sweep) -> bool:
-    """Return whether each seed chooses its own value of this key."""
-    return state.options.is_exploration and key in (*state.experiment.swarm, *state.offers)
-
-
-def _not_tolerated(state: Sweep) -> list[str]:
-    subject = subject_of(state.experiment)
-    if not state.options.is_exploration or subject.default_runtime != "simulation":
-        return []  # Only a simulated swarm chooses its faults by what the pattern claims to tolerate.
-    return [name for name in get_args(Tolerated) if name not in subject.tolerates]
+def _passed_checks(state: Sweep) -> list[str]:
+    results = [result for result in state.results if result.verdict in ("pass", "fail") or result.is_suspected]
+    if not results:
+        return []
+    return [name for name in results[0].passed_checks if all(name in result.passed_checks for result in results)]
 
 
 def _kind_text(result: SeedResult) -> str:
@@ -188,32 +186,36 @@ def _metric_quantiles(results: list[SeedResult]) -> dict[str, Any]:
     keys = dict.fromkeys(name for result in results for name in result.metrics)
     metric_of = {name: MetricKey.parse(name).metric for name in keys}
     names = sorted(metric_of, key=lambda name: position_in_reports(metric_of[name]))
-    return {name: {"unit": load(metric_of[name]).unit, **_distribution(name, results)} for name in names}
+    spreads = {}
+    for name in names:
+        metric = load(metric_of[name])
+        spreads[name] = {"unit": metric.unit, "better": metric.better, **_distribution(name, results)}
+    return spreads
 
 
 def _distribution(name: str, results: list[SeedResult]) -> dict[str, Any]:
     """Return the quantiles of one metric over the seeds.
 
     Some seeds may have only a lower bound, and `at_least` then lists the quantiles whose true value may be higher. If
-    seeds have upper bounds, `upper_bounds` gives the quantiles of these bounds.
+    seeds have two bounds, `lower_bounds` and `upper_bounds` give their quantiles, which enclose the true ones.
     """
-    values, highest_possible, upper_bounds = [], [], []
+    values, highest_possible, lows, highs = [], [], [], []
     for result in results:
         if name not in result.metrics:
             continue
         value = result.metrics[name]
         values.append(value)
         highest_possible.append(math.inf if name in result.lower_bounds else value)
-        if name in result.upper_bounds:
-            upper_bounds.append(result.upper_bounds[name])
+        lows.append(result.shortest.get(name, value))
+        highs.append(max(lows[-1], result.upper_bounds.get(name, value)))
 
     measured, at_most = _quantiles(values), _quantiles(highest_possible)
     distribution: dict[str, Any] = {"seeds": len(values), **measured}
     lower_bounds = [quantile for quantile in QUANTILES if measured[quantile] < at_most[quantile]]
     if lower_bounds:
         distribution["at_least"] = lower_bounds
-    if upper_bounds:
-        distribution["upper_bounds"] = _quantiles(upper_bounds)
+    if lows != highs:
+        distribution["lower_bounds"], distribution["upper_bounds"] = _quantiles(lows), _quantiles(highs)
     return distribution
 
 

@@ -40,6 +40,17 @@ class PointCoverage:
         yield from self._untried_tears(tried)
         yield from self._blind_spots(points)
 
+    def untried(self) -> list[str]:
+        """Return the largest gaps among the `notes`, each in a few words."""
+        gaps = []
+        if missing := set(self.points) - {case.point for case in self.crashes}:
+            gaps.append(f"{len(missing)} of {len(self.points)} crash points")
+        if not self.points:
+            gaps.append("crash points")
+        if not self.torn_points:
+            gaps.append("torn writes")
+        return gaps
+
     def _tried_notes(self, points: Sequence[CrashPoint]) -> Iterator[str]:
         if not points:
             return

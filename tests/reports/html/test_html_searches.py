@@ -70,8 +70,8 @@ def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
 
 def test_sweep_shows_failures_and_metrics(open_page_of):
     browser = open_page_of("sweep", "--seeds", "4", "--workers", "1")
-    assert "4 of 4 seeds failed" in browser.find_element(By.CLASS_NAME, "reason").text
-    assert "latency-p99" in browser.find_element(By.CSS_SELECTOR, "table.texts").text
+    assert "4 of 4" in browser.find_element(By.CLASS_NAME, "sentence").text
+    assert "latency-p99" in browser.find_element(By.CSS_SELECTOR, "table.gate").text
     assert "availability" in browser.find_element(By.CSS_SELECTOR, "table.numbers").text
     browser.find_element(By.LINK_TEXT, "seed 0").click()
     assert browser.find_elements(By.ID, "operations")
@@ -79,4 +79,4 @@ def test_sweep_shows_failures_and_metrics(open_page_of):
 
 def test_exploration_says_what_it_has_tried(open_page_of):
     browser = open_page_of("explore", "--seeds", "2", "--workers", "1")
-    assert "2 with a single fault, 2 with random faults" in browser.find_element(By.TAG_NAME, "body").text
+    assert "single fault" in browser.find_element(By.CSS_SELECTOR, "table.gate").text

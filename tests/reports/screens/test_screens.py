@@ -29,6 +29,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from tests.cli.commands import write
+from tests.search.test_sweep import InlinePool
 
 HERE = Path(__file__).parent
 CASES = sorted(path.stem for path in HERE.glob("*.txt"))
@@ -47,6 +48,7 @@ VARYING = {
 @pytest.mark.parametrize("case", CASES)
 def test_commands_print_their_golden_screens(case, monkeypatch):
     monkeypatch.setattr("chaosctl.cli.run.can_simulate_in_parallel", lambda _plans: False)  # Workers start slowly.
+    monkeypatch.setattr("chaosctl.search.seed_job.simulation_pool", lambda *_arguments: InlinePool())
     path = HERE / f"{case}.txt"
     inputs, expected = path.read_text(encoding="utf-8").split(TERMINAL)
     _description, *names_and_texts = FILE_HEADING.split(inputs)

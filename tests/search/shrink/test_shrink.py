@@ -16,7 +16,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.recording.files.verdict_document import CheckResult, Verdict, VerdictDocument
-from chaosctl.reports.searches import shrink_text
+from chaosctl.reports.searches.shrink_screen import shrink_screen
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.shrink import Budget, ShrinkResult, save, shrink
 from chaosctl.search.shrink.real_system import CONFIRMATION_RUNS
@@ -108,8 +108,8 @@ def test_result_fails_until_the_bug_is_fixed(shrunk: ShrinkResult, tmp_path: Pat
 @pytest.mark.thorough
 def test_changes_are_listed_only_on_request(shrunk: ShrinkResult, tmp_path: Path) -> None:
     document = save(shrunk, tmp_path)
-    assert "removed" not in shrink_text.render(document)
-    assert "network.links: 1 removed" in shrink_text.render(document, show_changes=True)
+    assert "network.links" not in str(shrink_screen(document, None).notes)
+    assert "network.links" in str(shrink_screen(document, None, show_all=True).notes)
 
 
 @pytest.mark.rows(ci=1)
@@ -119,7 +119,7 @@ def test_spent_budget_leaves_the_smallest_run_so_far_and_says_so(budget: Budget,
     document = save(shrink(load_planted(), PLANTED_SEED, budget), tmp_path)
     assert document["runs"] <= 5
     assert "atomic-commit" in document["violates"]
-    assert "only the smallest run so far" in shrink_text.render(document)
+    assert shrink_screen(document, None).commands[-1].text.startswith("chaosctl shrink ")
 
 
 @pytest.mark.thorough
@@ -184,7 +184,7 @@ def test_ctrl_c_stops_at_once_and_keeps_the_result(monkeypatch, tmp_path, good_r
     document = save(minimal, tmp_path)
     assert len(plans) == good_runs + 1
     assert document["confirmed"] == {"failed": confirmations, "runs": confirmations}
-    assert "still fails" in shrink_text.render(document)
+    assert "0 of 0" not in shrink_screen(document, None).answer
 
 
 # Random faults of messages.

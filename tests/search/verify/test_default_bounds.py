@@ -7,9 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.reports.html.verify_page import verify_page
-from chaosctl.reports.searches import verify_text
-from chaosctl.reports.wording.symbols import UNICODE
+from chaosctl.reports.searches.verify_screen import verify_screen
 from chaosctl.runner.planning import load_plan
 from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.verify import Verification
@@ -143,8 +141,7 @@ def has_finished(search, operations, **bounds):
 
 
 def printed_table(result):
-    text = verify_text.render(result, UNICODE)
-    return text[text.index("\n[verify]\n") :]
+    return "".join(f"\n{step.text}" for step in verify_screen(result, Path("results")).steps)
 
 
 def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
@@ -155,7 +152,6 @@ def test_a_search_without_bounds_never_passes_but_its_printed_table_does():
 
     assert (result["verdict"], result["exit_code"]) == ("unknown", ExitCode.UNKNOWN)
     assert re.search(rf"No bug was found in {search.state_count} states\..*sets no bounds.*no crash", result["why"])
-    assert result["table"] in verify_page(result, Path())
     assert (pasted["verdict"], pasted["table"]) == ("pass", "")
     assert pasted["finished"] == result["finished"][-1:]
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.analysis.checks.invariants import InvariantCheck
-from chaosctl.reports.searches import verify_text
+from chaosctl.reports.searches.verify_screen import violation_steps
 from tests.cli.commands import run_chaosctl
 from tests.search.verify.brute_force import ADDER, GENERATED, histories_of_brute_force
 from tests.search.verify.conftest import result_of, search_of, verify, work, write_toy
@@ -108,7 +108,7 @@ def test_a_value_that_passes_at_once_is_a_counterexample_with_its_changes():
     violation = verify("timers = 0")["counterexample"]
 
     assert violation["violates"] == ["stays-zero"]
-    assert list(verify_text.step_rows(violation))[-1] == ("", "so value = 1; then value = 0")
+    assert list(violation_steps(violation))[-1] == ("", "so value = 1; then value = 0")
     assert "! value = 1" in run_chaosctl(f"report {violation['run']}")
 
 

@@ -1,0 +1,118 @@
+"""The screen of `chaosctl explore` for a pattern or a service: the run that it has found, or else what it has tried.
+
+    ✓ NO BUG FOUND  paxos  ·  paxos, 5 nodes, simulated
+      7 of 7 runs passed. chaosctl chose their faults.
+
+    ✓ 9 checks         no violation
+      tried            3 runs with a single fault
+                       3 runs with random faults
+      not tried        the faults of your file as written
+                       1,371 more single faults
+
+Of a simulation, only the shrunk run is told, because the original has other numbers for the same failure.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.search_documents import SweepDocument
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen
+from chaosctl.reports.screen.of_run import screen_of, subject_of
+from chaosctl.reports.searches import sweep_screen
+from chaosctl.reports.searches.search_screen import (
+    counted,
+    experiment_command,
+    headline_of_search,
+    kept_run,
+    labelled,
+    listed,
+    report_command,
+)
+from chaosctl.reports.searches.shrink_screen import shrunk_commands, shrunk_notes
+from chaosctl.reports.wording.commands import rerun_command
+from chaosctl.support.text import printable
+
+OWN_FAULTS = "the faults of your file as written"
+
+LONGER_MINUTES = 10
+
+
+def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
+    """Return the screen of an exploration. `show_all` adds what the seeds varied, and all that no run has reached."""
+    passed = f"{document['passed']:,} of {counted(document['seeds'], 'run')} passed."
+    screen = Screen(
+        headline=headline_of_search(document, "NO BUG FOUND", "FOUND A BUG"),
+        answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed} chaosctl chose their faults."),
+        gate=[*sweep_screen.gate_of_runs(document), *_coverage_lines(document)],
+        steps=sweep_screen.error_steps(document),
+        notes=list(sweep_screen.notes_on_runs(document, show_all=show_all)),
+        commands=[*_longer_command(document), report_command(folder, "--all")],
+    )
+    if run := found_run(document, folder):
+        screen = _with_finding(screen, document, run, folder, show_all=show_all)
+    return replace(screen, notes=[*screen.notes, *_all_coverage(document)]) if show_all else screen
+
+
+def found_run(document: SweepDocument, folder: Path) -> StoredRun | None:
+    """Return the failed run that the screen tells, or None if there is none, or if a run error matters more."""
+    if not document["groups"] or document["errors"] or document["died"]:
+        return None
+    return kept_run(folder, document.get("shrunk", document["groups"][0])["run"])
+
+
+def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folder: Path, *, show_all: bool) -> Screen:
+    found = f"after {counted(document['seeds'], 'run')}"
+    notes = [Note("Found", f"{found}, without running {OWN_FAULTS}" if document["skips_own_faults"] else found)]
+    if shrunk := document.get("shrunk"):
+        notes += shrunk_notes(shrunk, show_all=show_all)
+        commands = shrunk_commands(shrunk)
+    else:
+        options = ["--simulate"] if document["runtime"] == "simulation" else []
+        notes += [Note("Note", printable(text)) for text in document["groups"][0]["details"]]
+        commands = [Command("Repeat", printable(rerun_command(document["groups"][0]["file"], *options)))]
+    # Beside a bug, it does not matter what else was not tested.
+    notes += [note for note in search.notes if show_all or note.label != "Note"]
+    of_run = screen_of(run)
+    return replace(
+        of_run,
+        headline=search.headline._replace(subject=subject_of(run)),
+        notes=[*notes, *of_run.notes],
+        commands=[*commands, report_command(folder)],
+    )
+
+
+def _longer_command(document: SweepDocument) -> Iterator[Command]:
+    """Yield a search with more time, if that has more to try."""
+    has_more = document["untried_single_faults"] or document["choices"] or document["runtime"] != "simulation"
+    if has_more and document["wall_s"] < LONGER_MINUTES * 60 / 2 and not document["is_interrupted"]:
+        yield experiment_command("Longer", document, "explore", "--time", f"{LONGER_MINUTES}m")
+
+
+def _coverage_lines(document: SweepDocument) -> list[GateLine]:
+    tried = [f"{counted(count, 'run')} with {kind}" for kind, count in document["runs"].items()]
+    single_faults = document["untried_single_faults"]
+    thresholds = [each for each in document["thresholds"] if not each["is_tried"]]
+    untried = [
+        OWN_FAULTS if document["skips_own_faults"] else "",
+        listed([sweep_screen.threshold_line(document, each).name for each in thresholds]),
+        counted(single_faults, "more single fault") if single_faults else "",
+        listed(document["untried"]),
+    ]
+    return [
+        *labelled("tried", tried),
+        *labelled("had an effect", [listed(list(document["faults"])) or "no fault"]),
+        *labelled("not tried", untried),
+        *labelled("never sent", [listed(document["never_occurred"].get("messages", []))]),
+    ]
+
+
+def _all_coverage(document: SweepDocument) -> Iterator[Note]:
+    yield from (Note("Coverage", printable(text)) for text in document["coverage"])
+    for key, values in document["choices"].items():
+        yield Note("Varied", printable(f"{key} = {' or '.join(dict.fromkeys(map(toml_text, values)))}"))
+    for kind, names in document["never_occurred"].items():
+        if names:
+            yield Note("Untested", printable(f"These {kind} never occurred: {', '.join(names)}", limit=2000))

@@ -1,0 +1,72 @@
+"""The document of a `sweep`, `explore` or `verify`, with what every format needs to show it."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.recording.files.folder import read_json, safe_join, validate_json
+from chaosctl.recording.files.run_lookup import runs_of
+from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.reports.screen.blocks import Screen
+from chaosctl.reports.searches.explore_screen import explore_screen, found_run
+from chaosctl.reports.searches.search_screen import kept_run
+from chaosctl.reports.searches.sweep_screen import sweep_screen
+from chaosctl.reports.searches.verify_screen import verify_screen
+
+
+class FinishedSearch(NamedTuple):
+    """A search, and the folder RESULTS/EXPERIMENT that has its runs."""
+
+    document: SweepDocument | VerifyDocument
+    folder: Path
+
+    @classmethod
+    def read(cls, file: Path) -> "FinishedSearch":
+        """Return the search in RESULTS/EXPERIMENT/COMMAND/COMMAND.json. Raises BadInput if it is damaged."""
+        if file.stem == "verify":
+            return cls(validate_json(file, read_json(file), VerifyDocument), file.parent.parent)
+        return cls(validate_json(file, read_json(file), SweepDocument), file.parent.parent)
+
+    def screen(self, *, show_all: bool = False) -> Screen:
+        if "states" in self.document:
+            return verify_screen(self.document, self.folder, show_all=show_all)
+        build = explore_screen if self.document["swarm"] else sweep_screen
+        return build(self.document, self.folder, show_all=show_all)
+
+    def told_run(self) -> StoredRun | None:
+        """Return the failed run that the screen tells in place of the search. A sweep has none."""
+        if "states" not in self.document:
+            return found_run(self.document, self.folder) if self.document["swarm"] else None
+        violation, swarm = self.document["counterexample"], self.document["swarm"]
+        if violation and (not swarm or violation["why"] == self.document["why"]):
+            return kept_run(self.folder, violation["run"])
+        return found_run(swarm, self.folder) if swarm else None
+
+    def kept_runs(self) -> list[Path]:
+        """Return the folders of the runs that are worth a page, as far as they still exist."""
+        if "states" in self.document:
+            sweep = self.document["swarm"]
+            paths = [violation["run"]] if (violation := self.document["counterexample"]) else []
+        else:
+            sweep = self.document
+            paths = [each["run"] for each in (sweep.get("shrunk"), sweep["worst"]) if each]
+        paths += [group["run"] for group in sweep["groups"]] if sweep else []
+        names = {Path(path).name for path in paths}
+        return [run for run in runs_of(self.folder) if run.name in names]
+
+
+def newest_search(folder: Path) -> FinishedSearch | None:
+    """Return the last search in RESULTS/EXPERIMENT, or None if there is none or a run came after it."""
+    files = [file for name in ("sweep", "explore", "verify") for file in folder.glob(f"{name}/{name}.json")]
+    newest_first = sorted(files, key=lambda file: -file.lstat().st_mtime_ns)
+    for file in newest_first:
+        search = FinishedSearch.read(safe_join(folder, file.stem, file.name))
+        if search.document.get("newest_run") == newest_run_name(folder):  # A download loses the times of files.
+            return search
+    return None
+
+
+def newest_run_name(folder: Path) -> str:
+    """Return the name of the last run in RESULTS/EXPERIMENT, or "" if there is none."""
+    runs = runs_of(folder) if folder.is_dir() else []
+    return runs[-1].name if runs else ""

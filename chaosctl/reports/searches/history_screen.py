@@ -1,0 +1,63 @@
+"""The screen of `chaosctl check` for a history that another tool recorded, such as Jepsen.
+
+    ✗ FAIL  h.edn  ·  register, 4 rows of Jepsen's EDN
+      No valid order of the operations explains this response: process 1 read 2.
+
+    ✗ linearizable     violated
+
+                       longest valid order   leaves
+      process 0                    write 1        1
+
+      process 0 wrote 1 at 0.001 s
+      process 1 read 2 at 0.003 s
+
+A history has no folder for `chaosctl report`, so this screen has all its evidence and assumptions.
+"""
+
+from chaosctl.analysis.importing.checking import CheckedHistory
+from chaosctl.recording.files.verdict_document import Counterexample, Verdict
+from chaosctl.reports.screen.answer import first_clause
+from chaosctl.reports.screen.blocks import GateLine, Headline, Note, Screen, Step, Table
+from chaosctl.support.text import printable, printable_json
+
+MAX_ARGUMENT_CHARS = 40
+
+MAX_ORDER_OPERATIONS = 6
+"""Only the end of a longer valid order is shown."""
+
+
+def history_screen(history: CheckedHistory) -> Screen:
+    """Return the screen, whose answer is that of the first check with the worst result."""
+    verdict = Verdict.worst([check.result for check in history.checks.values()])
+    main = next(check for check in history.checks.values() if check.result is verdict)
+    words = {Verdict.PASS: "no violation", Verdict.FAIL: "violated", Verdict.UNKNOWN: "undecided"}
+    gate, steps = [], []
+    for name, check in history.checks.items():
+        gate.append(GateLine(check.result, name, words[verdict] if check is main else printable(check.why)))
+        if check.result is not Verdict.PASS:
+            steps += [Step("", printable(each.text)) for each in check.evidence]
+    notes = [main.why.partition(". ")[2], *history.notes]
+    if steps and not history.has_times:
+        notes.append("The rows have no times, so chaosctl counts one millisecond per row.")
+    subject = [history.data_type, f"{len(history.recording.operations):,} rows of {history.format}"]
+    return Screen(
+        headline=Headline(verdict, verdict.upper(), printable(history.path), subject),
+        answer=printable(f"{first_clause(main.why)}."),
+        gate=gate,
+        table=_valid_order(history, main.contradiction) if main.contradiction else None,
+        steps=steps,
+        notes=[Note("Note", printable(text)) for text in notes if text],
+    )
+
+
+def _valid_order(history: CheckedHistory, contradiction: Counterexample) -> Table | None:
+    """Return the last operations of the longest valid order, each with the resulting state."""
+    operations = {row.index: row for row in history.recording.operations}
+    rows = []
+    for step in contradiction.order[-MAX_ORDER_OPERATIONS:]:
+        row = operations[step.operation]
+        argument = "" if row.value is None else f" {printable_json(row.value, MAX_ARGUMENT_CHARS)}"
+        rows.append(
+            [printable(cell) for cell in (row.client or f"process {row.process}", row.f + argument, step.state)]
+        )
+    return Table(("end of the longest valid order", "leaves"), rows) if rows else None

@@ -1,0 +1,282 @@
+"""The screen of `chaosctl sweep`, which runs one experiment with many seeds.
+
+    ✓ PASS  failover  ·  raft, 3 nodes, simulated
+      20 of 20 seeds passed, and lost no write.
+      At worst, downtime was 0.27–0.30 s and availability was 99.8 %.
+
+    ✓ failover-time < 1s  0.28 s at worst
+    ✓ 11 checks           no violation
+
+                                 best        median         worst
+      availability              100 %         100 %        99.8 %
+      downtime            0.14–0.17 s   0.18–0.21 s   0.27–0.30 s
+
+      Untested  20 seeds can miss a failure that hits 1 run in 8.
+      Worst     chaosctl run --simulate --seed 16 failover.toml
+
+`explore` has the same document, and shares the parts that are about its runs (explore_screen.py).
+"""
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from chaosctl.analysis.checks import DURABILITY
+from chaosctl.recording.files.measurements import MetricKey
+from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, SweptThreshold
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.details.anomalies import main_anomaly
+from chaosctl.reports.screen.answer import data_clause, first_clause
+from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen, Step, Table
+from chaosctl.reports.screen.gate import NO_THRESHOLDS
+from chaosctl.reports.screen.table import METRICS_BY_PHASE
+from chaosctl.reports.screen.values import NOT_MEASURED
+from chaosctl.reports.searches.search_screen import (
+    counted,
+    experiment_command,
+    headline_of_search,
+    kept_run,
+    listed,
+    report_command,
+)
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text
+from chaosctl.reports.wording.threshold_text import threshold_text
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable, shell_argument
+
+QUANTILES = ("min", "p5", "median", "p95", "max")
+
+DAMAGE_METRICS = ("lost-writes", "stale-reads")
+"""They get a row only if a seed had such damage, which need not fail a check."""
+
+MAX_FAILED_CHECKS = 3
+MAX_LOG_LINES = 12
+"""Of the log that a run error quotes, we keep the last lines, where a traceback has its message."""
+
+
+def sweep_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
+    """Return the screen of a sweep. `show_all` adds every metric, and the seeds that did not pass."""
+    has_no_limits = document["passed"] and not document["failed"] and not document["thresholds"]
+    return Screen(
+        headline=headline_of_search(document, "PASS", "FAIL"),
+        answer=printable(trouble_answer(document, folder) or _passed_answer(document)),
+        gate=[*gate_of_runs(document), *([NO_THRESHOLDS] if has_no_limits else [])],
+        table=_whole_table(document) if show_all else _table(document),
+        steps=error_steps(document),
+        notes=[*notes_on_runs(document, show_all=show_all), *_notes_on_seeds(document)],
+        commands=[*_worst_command(document), report_command(folder, "--all")],
+    )
+
+
+# The answer.
+
+
+def trouble_answer(document: SweepDocument, folder: Path) -> str:
+    """Return what has kept a search from passing, the gravest first, or "" if nothing has."""
+    total = _runs_text(document, document["seeds"])
+    if errors := _errors(document):
+        return f"{_count(errors):,} of {total} ended with an error. {_example(errors[0])}"
+    if document["failed"]:
+        return f"{document['failed']:,} of {total} failed. {_failure_sentence(document, folder)}"
+    if document["is_interrupted"]:
+        return f"The search was interrupted after {total}, none of which failed."
+    if document["unknown_reasons"]:
+        return " ".join([f"{document['unknown_reasons'][0]}.", *map(_example, document["unknown"][:1])])
+    if document["exit_code"] != ExitCode.PASSED:
+        return f'The file expects the verdict "{document["expected"]}", but {document["passed"]:,} of {total} passed.'
+    return ""
+
+
+def _failure_sentence(document: SweepDocument, folder: Path) -> str:
+    if missed := _only_missed_threshold(document):
+        return f"The {missed['worst'].metric} was {_worst_value(document, missed)}."
+    group = document["groups"][0]
+    run = kept_run(folder, group["run"])
+    return f"With seed {group['seeds'][0]}, {data_clause(run)}." if run and main_anomaly(run) else _example(group)
+
+
+def _only_missed_threshold(document: SweepDocument) -> SweptThreshold | None:
+    """Return the first threshold that a seed has missed, unless a check has failed too."""
+    missed = [threshold for threshold in document["thresholds"] if threshold["failed"]]
+    return missed[0] if missed and not document["failed_checks"] else None
+
+
+def _example(group: SeedGroup) -> str:
+    problem = first_clause(group["why"].partition("\n")[0])
+    return f"Seed {group['seeds'][0]}: {problem}."
+
+
+def _passed_answer(document: SweepDocument) -> str:
+    data = f"{document['passed']:,} of {_runs_text(document, document['seeds'])} passed"
+    if damage := _damage_metrics(document):
+        data += f", but {damage[0]} reached {_cell(document, f'{damage[0]}/all', 'max')}"
+    elif DURABILITY in document["passed_checks"]:
+        data += ", and lost no write"
+    worst = []
+    for metric in ("downtime", "availability", "failover-time"):
+        if spread := document["metrics"].get(f"{metric}/all"):
+            worst.append(f"{metric} was {_cell(document, f'{metric}/all', _best_to_worst(spread)[-1])}")
+    return f"{data}. At worst, {' and '.join(worst[:2])}." if worst else f"{data}."
+
+
+# The gate.
+
+
+def gate_of_runs(document: SweepDocument) -> list[GateLine]:
+    """Return a line for each cause of failure and each threshold, and one for the checks that have passed."""
+    total = _runs_text(document, document["seeds"])
+    failed = Counter(document["failed_checks"]).most_common()
+    lines = [GateLine(Verdict.FAIL, printable(name), f"failed in {count:,} of {total}") for name, count in failed]
+    if len(lines) > MAX_FAILED_CHECKS + 1:
+        others = [name for name, _count in failed[MAX_FAILED_CHECKS:]]
+        lines[MAX_FAILED_CHECKS:] = [GateLine(Verdict.FAIL, f"{len(others)} more failed", listed(others))]
+    lines += [threshold_line(document, threshold) for threshold in document["thresholds"] if threshold["is_tried"]]
+    if unknown := document["unknown"]:
+        lines.append(GateLine(Verdict.UNKNOWN, "no verdict", f"in {_count(unknown):,} of {total}"))
+    if passed := document["passed_checks"]:
+        lines.append(GateLine(Verdict.PASS, counted(len(passed), "other check" if failed else "check"), "no violation"))
+    return lines
+
+
+def threshold_line(document: SweepDocument, threshold: SweptThreshold) -> GateLine:
+    """Return the worst result that any run had, with its value."""
+    name = printable(threshold_text(threshold["worst"], threshold["unit"]))
+    if threshold["worst"].value is None or not threshold["worst"].samples:
+        return GateLine(Verdict.UNKNOWN, name, NOT_MEASURED)
+    value = _worst_value(document, threshold)
+    total = _runs_text(document, threshold["passed"] + threshold["failed"] + threshold["unknown"])
+    if threshold["failed"]:
+        return GateLine(Verdict.FAIL, name, f"{value}, missed in {threshold['failed']:,} of {total}")
+    if threshold["unknown"]:
+        return GateLine(Verdict.UNKNOWN, name, f"{value}, undecided in {threshold['unknown']:,} of {total}")
+    return GateLine(Verdict.PASS, name, value)
+
+
+def _worst_value(document: SweepDocument, threshold: SweptThreshold) -> str:
+    """Return the value that is nearest to the limit, or furthest beyond it, as the table has it if possible."""
+    worst = threshold["worst"]
+    key = f"{worst.metric}/all"
+    if (spread := document["metrics"].get(key)) and not threshold["unknown"]:  # That has wider bounds.
+        best, _median, last = _best_to_worst(spread)
+        for quantile, words in ((last, "at worst"), (best, "at best")):  # A threshold may demand damage.
+            if spread[quantile] == worst.value:
+                return f"{_cell(document, key, quantile)} {words}"
+    bounds = worst.bounds or [worst.value or 0] * 2
+    return f"{_number(document, worst.metric, threshold['unit'], bounds, is_open=worst.is_lower_bound)} at worst"
+
+
+# The table.
+
+
+def _table(document: SweepDocument) -> Table | None:
+    rows = []
+    for metric in dict.fromkeys([*_damage_metrics(document), *METRICS_BY_PHASE, "downtime", *document["highlight"]]):
+        if spread := document["metrics"].get(f"{metric}/all"):
+            cells = [_cell(document, f"{metric}/all", quantile) for quantile in _best_to_worst(spread)]
+            rows.append([printable(metric), *cells])
+    return Table(("best", "median", "worst"), rows) if rows else None
+
+
+def _whole_table(document: SweepDocument) -> Table | None:
+    """Return every metric of the whole run, and of each side of a partition."""
+    rows = []
+    for key in document["metrics"]:
+        metric, phase, slices = MetricKey.parse(key)
+        is_total = phase == "all" and len(slices) == (1 if metric == "operations" else 0)  # Those are by outcome.
+        if is_total or (phase == "faults" and slices in (("majority",), ("minority",))):
+            rows.append([printable(" ".join([metric, *slices])), *(_cell(document, key, each) for each in QUANTILES)])
+    return Table(QUANTILES, rows) if rows else None
+
+
+def _damage_metrics(document: SweepDocument) -> list[str]:
+    return [metric for metric in DAMAGE_METRICS if document["metrics"].get(f"{metric}/all", {}).get("max")]
+
+
+def _best_to_worst(spread: Mapping[str, Any]) -> tuple[str, str, str]:
+    return ("max", "median", "min") if spread["better"] == "higher" else ("min", "median", "max")
+
+
+def _cell(document: SweepDocument, key: str, quantile: str) -> str:
+    spread = document["metrics"][key]
+    bounds = [spread.get(side, spread)[quantile] for side in ("lower_bounds", "upper_bounds")]
+    is_open = quantile in spread.get("at_least", ())
+    return _number(document, MetricKey.parse(key).metric, spread["unit"], bounds, is_open=is_open)
+
+
+def _number(document: SweepDocument, metric: str, unit: str, bounds: list[float], *, is_open: bool) -> str:
+    thresholds = [each["worst"] for each in document["thresholds"] if each["worst"].metric == metric]
+    limits = [limit for each in thresholds for limit in (each.min, each.max) if limit is not None]
+    return at_least_text(bounds[0], unit, limits) if is_open else bounds_text(bounds, unit, limits)
+
+
+# The last lines.
+
+
+def error_steps(document: SweepDocument) -> list[Step]:
+    """Return the text of the commonest run error, as far as the answer does not have it. It may quote a log."""
+    if not document["errors"]:
+        return []
+    problem, *log = document["errors"][0]["why"].split("\n")
+    return [Step("", printable(line)) for line in [problem.partition(". ")[2], *log[-MAX_LOG_LINES:]] if line]
+
+
+def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[Note]:
+    """Yield the notes that `sweep` and `explore` share. `show_all` adds each group of runs that did not pass."""
+    if document["failed"]:
+        yield from (Note("Trouble", printable(text)) for text in document.get("unexcused", ()))
+    if document["is_interrupted"] and document["runtime"] == "simulation":
+        yield Note("Resume", "Run the same command again.")
+    yield from (Note("Note", printable(text)) for text in document["notes"])
+    if not show_all:
+        return
+    groups = {"Failed": document["groups"], "Error": _errors(document), "Unknown": document["unknown"]}
+    for label, of_label in groups.items():
+        for group in of_label:
+            which = group["fault"] or f"seed {listed([str(seed) for seed in group['seeds']])}"
+            yield Note(label, printable(f"{which}: {group['why']} {group['run']}", limit=2000))
+    faults = ", ".join(f"{kind} {count:,}" for kind, count in document["faults"].items())
+    yield Note("Faults", printable(f"These had an effect: {faults or 'none'}."))
+    work = f"Seeds from {document['first_seed']} took {document['wall_s']:,.0f} s"
+    resumed = counted(document["earlier"], "resumed run")
+    yield Note("Work", f"{work}, with {resumed} and {counted(document['leader_changes'], 'leader change')}.")
+
+
+def _notes_on_seeds(document: SweepDocument) -> Iterator[Note]:
+    if bounds := document["rate_between"]:
+        yield Note("Rate", f"With 95 % confidence, {bounds_text(bounds, 'share')} of all runs fail.")
+    if bound := document["rate_below"]:
+        seeds = counted(document["passed"], "seed")
+        yield Note("Untested", f"{seeds} can miss a failure that hits 1 run in {math.ceil(1 / bound):,}.")
+    if document["choices"]:
+        yield Note("Untested", "The table [swarm] of the file needs `chaosctl explore`.")
+
+
+def _worst_command(document: SweepDocument) -> Iterator[Command]:
+    """Yield the command for the seed that the answer tells, or else for the worst one."""
+    group = next(iter(_errors(document) or document["groups"] or document["unknown"]), document["worst"])
+    if group is None:
+        return
+    label = "Worst" if group is document["worst"] else "Repeat"
+    seed: int | None = group["seeds"][0]
+    if missed := _only_missed_threshold(document):
+        label, seed = "Worst", missed["seed"]
+    if document["runtime"] == "simulation":
+        yield experiment_command(label, document, "run", "--simulate", "--seed", seed)
+    elif group["run"]:  # A seed does not repeat a run on processes.
+        yield Command(f"Seed {group['seeds'][0]}", printable(f"chaosctl report {shell_argument(group['run'])}"))
+
+
+def _errors(document: SweepDocument) -> list[SeedGroup]:
+    died = document["died"].items()
+    return document["errors"] + [SeedGroup(count=1, why=why, seeds=[int(n)], fault="", run="") for n, why in died]
+
+
+def _count(groups: list[SeedGroup]) -> int:
+    return sum(group["count"] for group in groups)
+
+
+def _runs_text(document: SweepDocument, count: int) -> str:
+    """In `explore`, a seed does not identify a run."""
+    return counted(count, "run" if document["swarm"] else "seed")

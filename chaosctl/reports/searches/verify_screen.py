@@ -1,0 +1,131 @@
+"""The screen of `chaosctl verify`: every step of a violation, or else how far the search has looked.
+
+    ✓ PASS  commit  ·  two-phase-commit, 3 nodes, 5,120 states
+      No violation within these bounds. But they allow no conflicting writes.
+
+    ✓ 4 checks         atomic-commit, conservation and 2 more
+      not checked      progress
+
+                       bounds
+      operations            1
+      timers                2
+
+Each column of the table has *finished bounds*: limits within which the search has checked every possible run.
+A pass says nothing about larger runs, so `report --all` also lists what the search did not vary or could not decide.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from chaosctl.recording.files.search_documents import VerifyDocument, Violation
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen, Step, Table
+from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.searches.explore_screen import explore_screen, found_run
+from chaosctl.reports.searches.search_screen import (
+    counted,
+    headline_of_search,
+    kept_run,
+    labelled,
+    listed,
+    report_command,
+)
+from chaosctl.reports.searches.sweep_screen import error_steps, notes_on_runs
+from chaosctl.reports.sequence.counterexample import ending_words, input_words, with_duplicates_marked
+from chaosctl.support.text import escape_controls, printable, printable_json, shell_argument
+
+MAX_BOUNDS = 5
+"""How many finished bounds fit side by side. We show the last ones, which have the most operations."""
+
+
+def verify_screen(document: VerifyDocument, folder: Path, *, show_all: bool = False) -> Screen:
+    """Return the screen of a verification. `show_all` adds its assumptions, and the seeds that did not pass."""
+    headline = headline_of_search(document, "PASS", "FOUND A BUG")
+    swarm, violation = document["swarm"], document["counterexample"]
+    is_told_by_violation = violation is not None and violation["why"] == document["why"]
+    if swarm and document["verdict"] == Verdict.FAIL and not is_told_by_violation and found_run(swarm, folder):
+        return replace(explore_screen(swarm, folder, show_all=show_all), headline=headline)
+
+    sentences = re.split(r"(?<=\.) ", printable(document["why"], limit=1000), maxsplit=2)
+    notes = [Note("Note", rest) for rest in sentences[2:]]
+    if document["is_memory_full"]:
+        notes.append(Note("Stopped", "The search reached the limit of --memory."))
+    if table := document.get("table", ""):
+        notes.append(Note("Decide", "If these bounds are enough for you, add them to the file."))
+    screen = Screen(
+        headline=headline,
+        answer=" ".join(sentences[:2]),
+        gate=list(_gate(document)),
+        table=_bounds_table(document, show_all=show_all) if show_all or not table else None,
+        steps=[
+            *(Step("", escape_controls(line)) for line in table.splitlines()),
+            *(error_steps(swarm) if swarm else ()),
+        ],
+        notes=[*notes, *(_coverage_notes(document) if show_all else ())],
+        commands=[report_command(folder, "--all")],
+    )
+    return _with_violation(screen, violation, folder, is_proven=is_told_by_violation) if violation else screen
+
+
+def _with_violation(screen: Screen, violation: Violation, folder: Path, *, is_proven: bool) -> Screen:
+    replay = Command("Repeat", printable(f"chaosctl replay {shell_argument(violation['run'])}"))
+    gate = [
+        GateLine(Verdict.FAIL if is_proven else Verdict.UNKNOWN, printable(name), "violated")
+        for name in violation["violates"]
+    ]
+    if is_proven and (run := kept_run(folder, violation["run"])):
+        why = Note("Why", printable(violation["why"], limit=1000))
+        screen = replace(
+            screen, answer=screen_of(run).answer, notes=[why, *(each for each in screen.notes if each.label != "Note")]
+        )
+    return replace(
+        screen, gate=gate, table=None, steps=list(violation_steps(violation)), commands=[replay, report_command(folder)]
+    )
+
+
+def violation_steps(violation: Violation) -> Iterator[Step]:
+    """Yield the number of each step, and a sentence such as "n2 receives vote from n1: term 2"."""
+    changes = dict(enumerate(violation.get("changes", ()), 1))
+    for number, (step, is_duplicate) in enumerate(with_duplicates_marked(violation["steps"]), 1):
+        text = f"{step.node} {input_words(step)}"
+        if is_duplicate:
+            text += " again"
+        fields = [f"{name} {printable_json(value)}" for name, value in step.fields.items() if name != "type"]
+        if fields:
+            text += f": {printable(', '.join(fields))}"
+        if ending := ending_words(step):
+            text += f"; then it {ending}"
+        yield Step(str(number), escape_controls(text))
+        if changes.get(number):
+            yield Step("", printable(f"so {changes[number]}"))
+
+
+def _gate(document: VerifyDocument) -> Iterator[GateLine]:
+    for noun, names in (("check", document["compared"]), ("invariant", document["invariants"])):
+        if names:
+            yield GateLine(Verdict.PASS, counted(len(names), noun), listed(names))
+    undecided = document["undecided"]
+    yield from labelled("only in part", [listed([name for name in undecided if name in document["compared"]])])
+    yield from labelled("not checked", [listed([name for name in undecided if name not in document["compared"]])])
+
+
+def _bounds_table(document: VerifyDocument, *, show_all: bool) -> Table | None:
+    finished: list[dict[str, object]] = [dict(each) for each in document["finished"][0 if show_all else -MAX_BOUNDS :]]
+    if not finished:
+        return None
+    rows = [[name, *(f"{bounds[name]:,}" for bounds in finished)] for name in finished[0]]
+    return Table(["bounds"] * len(finished), rows)
+
+
+def _coverage_notes(document: VerifyDocument) -> Iterator[Note]:
+    count = max((bounds["operations"] for bounds in document["finished"]), default=0)
+    yield from (Note("Request", printable(text)) for text in document["script"][:count])
+    yield Note("Checked", printable(", ".join(document["compared"] + document["invariants"]) or "nothing"))
+    yield from (Note("Untested", printable(f"{check} {why}.")) for check, why in document["undecided"].items())
+    yield from (Note("Assumed", printable(text)) for text in document["held_fixed"])
+    yield Note("Searched", f"{counted(document['states'], 'state')} in {document['wall_s']:.1f} s")
+    if swarm := document["swarm"]:
+        yield Note("Swarm", f"{swarm['failed']:,} of {counted(swarm['seeds'], 'random run')} failed.")
+        yield from notes_on_runs(swarm, show_all=True)
