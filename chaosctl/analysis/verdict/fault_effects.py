@@ -18,6 +18,7 @@ from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
+from chaosctl.faults.link_faults import LinkFault
 from chaosctl.faults.node_faults import Crash, Disk
 from chaosctl.faults.row import FaultRow, MissedStart
 from chaosctl.recording.calls import calls_of
@@ -118,6 +119,8 @@ def _describe_missed_effect(recording: Recording, history: _FaultHistory, *, nee
 
 def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
     """Return what was seen of a fault that started but touched nothing, with advice only if its kind has some."""
+    if message_type := _type_never_sent(recording, history.fault):
+        return f'no "{message_type}" message was ever sent'
     start_ns = history.starts[0].time
     if was_chosen_before(recording, start_ns):
         aim = advice_for_open_decision(history.starts[0])
@@ -126,6 +129,15 @@ def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
         return f"it affected no node and no message. {advice}"
     sent_count = sum(start_ns <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
     return f"it affected no node and no message, while clients sent {count_text(sent_count, 'operation')}"
+
+
+def _type_never_sent(recording: Recording, fault: Fault) -> str:
+    """Return the type of message that a fault selects, if the whole message log has none of it. Otherwise ""."""
+    has_whole_log = recording.info.sees_messages and recording.complete and recording.client_messages is None
+    if not (has_whole_log and isinstance(fault, LinkFault) and fault.message_type):
+        return ""
+    was_sent = any(row.type == fault.message_type for row in recording.messages())
+    return "" if was_sent else fault.message_type
 
 
 def _why_nothing_to_lose(recording: Recording, history: _FaultHistory) -> str:
