@@ -59,4 +59,4 @@ def test_a_stepwise_run_names_the_fault_that_it_left_out(tmp_path):
     faults = f'faults=[{HALF_OPEN}, {{kind = "reset", at = "0.3s", duration = "0.1s"}}]'
     settings = [faults, "wait_for_recovery=true", "duration=1s", "workload.rate=10"]
     Program(tmp_path).run("run", SERVICE, *(f"--set={each}" for each in settings), **ON_MACOS)
-    assert "Not tried: half-open (only Linux" in Program(tmp_path).run("report").stdout
+    assert "half-open: only Linux" in Program(tmp_path).run("report").stdout

@@ -12,12 +12,12 @@ def service(node_count):
 
 def test_one_crash_leaves_all_other_kinds():
     gaps = largest_gaps(service(3).fault(1000, 2000, targets=["n1"]).recording)
-    assert gaps == "partition, SIGTERM, power cut, pause, delay and failover"
+    assert gaps == ["partition", "SIGTERM", "power cut", "pause", "delay", "failover"]
 
 
 def test_a_single_node_lacks_neither_partitions_nor_a_failover():
     run = service(1).fault(1000, 2000, targets=["n1"], keys={"signal": "TERM"})
-    assert largest_gaps(run.recording) == "crash, power cut and pause"
+    assert largest_gaps(run.recording) == ["crash", "power cut", "pause"]
 
 
 @pytest.mark.parametrize(
@@ -30,4 +30,4 @@ def test_only_another_leader_after_a_fault_is_a_failover(node, at_ms, is_failove
 
 
 def test_a_pattern_gets_no_such_line():
-    assert largest_gaps(RunBuilder(3, subject_kind="pattern").recording) == ""
+    assert largest_gaps(RunBuilder(3, subject_kind="pattern").recording) == []

@@ -18,7 +18,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.faults.node_faults import Crash, Pause
 from chaosctl.recording.files.run_lookup import read_last_command
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.details.limits import not_tried
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.planning import load_plan
@@ -102,7 +102,7 @@ def test_no_step_begins_after_the_time_limit_and_the_report_says_so(monkeypatch,
     plan = drawn_plan(load_plan(write_service(), seed=1, overrides=[], simulate=False), seed=1, limit_s=0.01)
     recording = run_one(plan, tmp_path, simulate=False).recording
     assert [row.fault for row in step_rows(recording)] == ["step-1"]
-    assert "Not tried: the steps from step-2 on (this run reached its time limit)." in untested_notes(recording)
+    assert "the steps from step-2 on" in not_tried(recording)
 
 
 # The tests below replay one real run with other verdicts, on a clock of their own.

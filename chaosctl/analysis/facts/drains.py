@@ -31,6 +31,8 @@ class Drain(NamedTuple):
     """The HTTP status of each dropped request that got an error. The others got no response."""
     retried_count: int
     """How many of the dropped requests did not fail for their clients, because a retry succeeded."""
+    has_dropped_probes: bool
+    """Whether some were sent only to be in flight at the signal, and so count for no availability."""
 
     @property
     def in_flight_count(self) -> int:
@@ -78,11 +80,11 @@ def _drain(recording: Recording, stop: StopRequested) -> Drain:
     responses = [event for event in events_of(recording, RequestFinished) if is_of_stop(event)]
     dropped_count = sum(signal.count for signal in signals) - len(responses)
     signal_ns = signals[0].time if signals else stop.time
-    failed_count = 0
+    failed = []
     for call in calls_of(recording):
         was_open = stop.node in call.nodes and call.sent_ns <= signal_ns and stop.time <= call.ended_ns
         if was_open and not call.has_result:
-            failed_count += 1
+            failed.append(call)
     return Drain(
         stop.node,
         stop.time,
@@ -90,5 +92,6 @@ def _drain(recording: Recording, stop: StopRequested) -> Drain:
         dropped_count=dropped_count,
         finished_after_ns=[response.after_ns for response in responses if response.after_ns > 0],
         error_statuses=[event.status for event in events_of(recording, RequestDropped) if is_of_stop(event)],
-        retried_count=max(0, dropped_count - failed_count),
+        retried_count=max(0, dropped_count - len(failed)),
+        has_dropped_probes=any(call.invoked.probe for call in failed),
     )

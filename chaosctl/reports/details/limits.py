@@ -1,11 +1,9 @@
 """What a run has not tested, which limits what its pass means.
 
-Each limit is a phrase that follows the label "Untested": what was left out, and after a colon why.
+A limit is a phrase that follows the label "Untested": what was left out, and after a colon why.
 
-    power cut, pause, delay and failover
+    draining: no request was open at SIGTERM
     large values: set workload.options.value_size = "8KiB"
-
-The caller must still pass them through `printable`.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -31,7 +29,6 @@ from chaosctl.analysis.metrics.vulnerable_step import missed_step
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
-from chaosctl.experiment.suggestions import join_names
 from chaosctl.faults.link_faults import Delay
 from chaosctl.faults.node_faults import Crash, Disk, Pause
 from chaosctl.faults.partition import Partition
@@ -55,37 +52,38 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.timeline.steps import ineffective_faults
 from chaosctl.reports.wording.fault_text import describe_damage
-from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import abbreviate, as_clause, printable
-from chaosctl.support.units import END_OF_TIME, NS_PER_S, to_ns
+from chaosctl.support.units import END_OF_TIME, NS_PER_MS, NS_PER_S, to_ns
 
 MAX_LISTED_DAMAGES = 3
+MAX_NOTE_CHARS = 1000
 
 
 def untested_notes(recording: Recording, *, tried_elsewhere: Collection[str] = ()) -> list[str]:
-    """Return the limits and circumstances of one run of a search, as printable sentences."""
-    notes = [f"Not tested: {text}." for text in untested(recording, tried_elsewhere)]
-    return list(map(printable, [*notes, *circumstances(recording)]))
+    """Return all limits and circumstances as sentences. `tried_elsewhere` names faults that another run covers."""
+    limits = [f"Not tested: {text}." for text in untested(recording)]
+    return [printable(note, MAX_NOTE_CHARS) for note in [*limits, *circumstances(recording, tried_elsewhere)]]
 
 
-def largest_gaps(recording: Recording) -> str:
-    """Return the main kinds of fault that a service did not get, and "failover" if none was seen. It may be "".
+def largest_gaps(recording: Recording) -> list[str]:
+    """Return the main kinds of fault that a service did not get, and "failover" if none was seen.
 
     Only a change of the leader shows a failover, because requests also succeed again when a primary gives up on its
     standby.
     """
     info = recording.info
     if info.subject_kind != "service" or has_ended_trial(recording):  # A file of trials cannot have such faults.
-        return ""
+        return []
     gaps = _missing_kinds(recording)
     has_several_nodes = len(set(info.nodes) - set(info.service.server_nodes)) > 1
     if has_several_nodes and not _has_failed_over(recording):
         gaps.append("failover")
-    return join_names(gaps) if gaps else ""
+    return gaps
 
 
-def untested(recording: Recording, tried_elsewhere: Collection[str] = ()) -> Iterator[str]:
-    """Yield what may have hidden a bug from this run. `tried_elsewhere` names the faults that another run covers."""
+def untested(recording: Recording) -> Iterator[str]:
+    """Yield what may have hidden a bug from the faults and the checks that did run."""
     info = recording.info
     if info.setup.is_counterexample:
         return
@@ -104,7 +102,6 @@ def untested(recording: Recording, tried_elsewhere: Collection[str] = ()) -> Ite
         yield f"overwritten losses after {used_up_ns / NS_PER_S:.1f} s: raise workload.options.canaries"
     if info.service.has_small_text_values:
         yield 'large values: set workload.options.value_size = "8KiB"'
-    yield from _by_reason({name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere})
     if spared := {event.node for event in events_of(recording, NoFileDamaged) if event.reason == "no-minority"}:
         yield f"damage to a file of {', '.join(sorted(spared))}: only a minority may be damaged in a run"
     for traffic in events_of(recording, UnlabelledTraffic):
@@ -120,8 +117,10 @@ def not_tried(recording: Recording) -> dict[str, str]:
     return reasons
 
 
-def circumstances(recording: Recording) -> Iterator[str]:
-    """Yield sentences on how the run went, and on how to test more. They change neither a verdict nor a number."""
+def circumstances(recording: Recording, tried_elsewhere: Collection[str] = ()) -> Iterator[str]:
+    """Yield sentences on why faults were left out, how the run went, and how to test more."""
+    untried = {name: why for name, why in not_tried(recording).items() if name not in tried_elsewhere}
+    yield from (f"Not tried: {text}." for text in _by_reason(untried))
     yield from _damage_notes(recording)
     yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
     for wait in events_of(recording, FailoverAwaited):
@@ -133,11 +132,12 @@ def circumstances(recording: Recording) -> Iterator[str]:
                 f"{extended}, but requests through the other nodes still failed. If a failover takes longer, raise "
                 'recovery_timeout. If there is none, promise = "no-failover" saves this wait.'
             )
-    for drain in drains_of(recording):
-        finished = count_text(len(drain.finished_after_ns), "request")
-        refused = count_text(refused_connection_count(recording, drain), "new connection")
-        if drain.is_watched and recording.info.load.has_clients:
-            yield f"At {time_text(drain.start_ns)}, {drain.node} drained {finished} and refused {refused}."
+    drains = drains_of(recording)
+    if finished_ns := [after_ns for drain in drains for after_ns in drain.finished_after_ns]:
+        longest = value_text(max(finished_ns) / NS_PER_MS, "ms")
+        yield f"{count_text(len(finished_ns), 'open request')} finished after SIGTERM, the last one after {longest}."
+    if refused_count := sum(refused_connection_count(recording, drain) for drain in drains):
+        yield f"After SIGTERM, nodes refused {count_text(refused_count, 'new connection')}."
     if missed := missed_step(recording):
         yield f"To block a transaction with {missed.fault}, {missed.advice}."
     yield from _advice_for_paxos(recording)

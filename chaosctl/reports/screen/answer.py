@@ -12,8 +12,10 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
+from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.leadership import leader_at, terms_of
 from chaosctl.analysis.facts.phases import ALL, FAULTS, FaultPeriod, Phases
+from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
@@ -35,9 +37,15 @@ from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
 from chaosctl.reports.details.failed_requests import failures_without_fault
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
+from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.timeline.outage_words import outage_text
-from chaosctl.reports.timeline.shown_outages import counted_outages, cut_off_outages, outages_of_some_clients
+from chaosctl.reports.timeline.shown_outages import (
+    counted_outages,
+    cut_off_outages,
+    faults_behind_downtime,
+    outages_of_some_clients,
+)
 from chaosctl.reports.wording.fault_text import past_fault_clause
 from chaosctl.reports.wording.formatting import format_limit, join_nonempty
 from chaosctl.reports.wording.threshold_text import scope_text
@@ -214,6 +222,8 @@ def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:
     limit = threshold.min if is_too_low else threshold.max
     assert limit is not None, "a threshold has a minimum or a maximum"
     quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
+    if unit_of(run, threshold.metric) not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
+        quantity = f"number of {quantity}"
     value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
     return f"the {quantity} was {value}, but the limit is {format_limit(limit, unit_of(run, threshold.metric))}"
 
@@ -273,9 +283,19 @@ def _outage_clause(run: StoredRun) -> str:
 def _downtime_predicate(run: StoredRun, outages: Sequence[OutageEstimate]) -> str:
     longest = max(outages, key=lambda outage: outage.seconds)
     state = f'could not serve "{longest.f}"' if longest.f else "was down"
+    length = join_nonempty(" ", _downtime_text(run), _step_of_longest_outage(run.recording))
     if len(outages) == 1:
-        return f"{state} for {_downtime_text(run)}"
-    return f"{state} {len(outages)} times, at worst for {_downtime_text(run)}"
+        return f"{state} for {length}"
+    return f"{state} {len(outages)} times, at worst for {length}"
+
+
+def _step_of_longest_outage(recording: Recording) -> str:
+    """Return 'in step "crash-all"' for a stepwise run with more faults than the strip can tell apart, or else ""."""
+    faults = faults_behind_downtime(recording)
+    if not (faults and recording.info.setup.waits_for_recovery and has_many_faults(recording)):
+        return ""
+    steps = [step for step in recorded_steps(recording) if faults[-1] in step.faults]
+    return f'in step "{steps[0].end.fault}"' if steps else ""
 
 
 def _downtime_text(run: StoredRun) -> str:
@@ -309,4 +329,6 @@ def _success_clause(run: StoredRun) -> str:
 def _all_succeeded(run: StoredRun) -> str:
     if failures_without_fault(run.recording):  # The metrics leave out the startup, and a note has its failures.
         return "after the startup, every request succeeded"
+    if any(drain.has_dropped_probes for drain in drains_of(run.recording)):
+        return "every request of the load succeeded"
     return "every request succeeded"

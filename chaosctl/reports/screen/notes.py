@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.gravity import Gravity, gravity_of
+from chaosctl.experiment.suggestions import join_names
 from chaosctl.recording.event_types.runner import FaultLengthened, RateChosen, ScenarioLearned
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun
@@ -19,7 +20,15 @@ from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, may_hide_loss
 from chaosctl.reports.details.failed_requests import costly_default
-from chaosctl.reports.details.limits import circumstances, largest_gaps, quoted_names, untested
+from chaosctl.reports.details.limits import (
+    MAX_NOTE_CHARS,
+    circumstances,
+    largest_gaps,
+    not_tried,
+    quoted_names,
+    untested,
+    untested_notes,
+)
 from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
 from chaosctl.reports.screen.blocks import DETAIL, Note
 from chaosctl.reports.screen.commands import commands_of
@@ -29,7 +38,8 @@ from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
-MAX_NOTE_CHARS = 1000
+MAX_NAMES_CHARS = 56
+"""With "and 12 more", a list of names then fits one line."""
 
 REASON = re.compile(r", (?:because|so that) .*")
 """The end of a clause that says why chaosctl has adapted something."""
@@ -103,12 +113,24 @@ def _adaptations(recording: Recording) -> Iterator[str]:
 
 def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
     """Return what limits a pass. No limit could undo a failure, and an unknown verdict claims nothing."""
-    texts = [largest_gaps(run.recording), *untested(run.recording)]
-    if may_hide_loss(run):
-        texts.insert(0, "lost writes: later writes could hide them")
-    if verdict.verdict is Verdict.PASS:
-        return _labelled("Untested", texts)
-    return _labelled(DETAIL, [f"Not tested: {text}." for text in texts if text])
+    recording = run.recording
+    if verdict.verdict is not Verdict.PASS:
+        return _labelled(DETAIL, untested_notes(recording))
+    names = list(dict.fromkeys([*largest_gaps(recording), *not_tried(recording)]))
+    hidden_loss = "lost writes: later writes could hide them" if may_hide_loss(run) else ""
+    notes = _labelled("Untested", [hidden_loss, _one_line_of(names), *untested(recording)])
+    return notes + _labelled(DETAIL, circumstances(recording))
+
+
+def _one_line_of(names: list[str]) -> str:
+    """Return "pause, delay and failover", or "pause, delay and 7 more" if the names are too long."""
+    shown = names[:1]
+    for name in names[1:]:
+        if len(", ".join([*shown, name])) <= MAX_NAMES_CHARS:
+            shown.append(name)
+    if len(shown) < len(names):
+        shown.append(f"{len(names) - len(shown)} more")
+    return join_names(shown) if shown else ""
 
 
 def _further_causes(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
@@ -130,7 +152,6 @@ def _details(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     yield from recording.notes
     yield verdict.disturbance
     yield from node_problems(run)
-    yield from circumstances(recording)
     if load.default_rate and not load.is_rate_lowered:
         yield f"The rate of {load.default_rate:g}/s is the default."
     if clients := CLIENT_KINDS.get(load.client_kind):

@@ -44,13 +44,21 @@ def strip_of(run: StoredRun) -> Strip | None:
 def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
     """Return a row for each fault. If those are too many, return one for each kind, or else one for all."""
     faults = Phases.of(recording).faults
-    for label_of in (_kind_and_target, _kind, _any_fault):
+    if has_many_faults(recording):
+        all_spans = [(fault.start_ns, fault.release_ns) for fault in faults]
+        return [StripRow("fault", f"{len(faults)} faults", _marks(all_spans, end_ns))]
+    for label_of in (_kind_and_target, _kind):
         spans: defaultdict[str, list[Span]] = defaultdict(list)
         for fault in faults:
             spans[label_of(fault)].append((fault.start_ns, fault.release_ns))
         if len(spans) <= MAX_FAULT_ROWS:
             break
     return [StripRow("fault", printable(label), _marks(each, end_ns)) for label, each in spans.items()]
+
+
+def has_many_faults(recording: Recording) -> bool:
+    """Return whether the faults are of too many kinds to get rows of their own."""
+    return len({fault.row.kind for fault in Phases.of(recording).faults}) > MAX_FAULT_ROWS
 
 
 def _kind_and_target(fault: FaultPeriod) -> str:
@@ -64,16 +72,14 @@ def _kind(fault: FaultPeriod) -> str:
     return fault.row.kind
 
 
-def _any_fault(_fault: FaultPeriod) -> str:
-    return "faults"
-
-
 def request_rows(recording: Recording, end_ns: int) -> Iterator[StripRow]:
     """Yield the availability of all clients, and of each side of the partitions."""
     demand = demand_of(recording)
     if not demand.calls:
         return
     yield StripRow("requests", "succeeded", _availability(recording, end_ns))
+    if has_many_faults(recording):  # The reader could not see to which partition a side belongs.
+        return
     sides = [
         StripRow("requests", f"  {_side_label(recording, side)}", _availability(recording, end_ns, side))
         for side in demand.phases.named_sides

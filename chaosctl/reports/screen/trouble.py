@@ -150,7 +150,8 @@ def _dropped_requests(recording: Recording) -> str:
         how += " and was retried" if count == 1 else " and were retried"
     elif retried_count:
         how += f", and a retry saved {retried_count}"
-    in_flight = count_text(sum(drain.in_flight_count for drain in drains), "open request")
+    noun = "test request" if any(drain.has_dropped_probes for drain in drains) else "open request"
+    in_flight = count_text(sum(drain.in_flight_count for drain in drains), noun)
     return f"SIGTERM dropped {count} of {in_flight}: {how}."
 
 

@@ -85,14 +85,14 @@ def test_a_power_cut_loses_what_a_failed_sync_has_left(behaviour, expected, wait
         )
     )
     assert text.startswith(expected)
-    assert "Not tried" not in text
+    assert "was ignored" not in text
 
 
 @pytest.mark.processes
 @pytest.mark.conformance
 @needs_filter
 def test_the_report_says_that_a_failed_sync_needs_a_power_cut():
-    assert "Not tried: a power cut during disk" in outcome(plan("ignores", error("fsync-error"), nodes=1))
+    assert "whether disk was ignored" in outcome(plan("ignores", error("fsync-error"), nodes=1))
 
 
 @pytest.mark.processes

@@ -1,5 +1,6 @@
 """The default plan outlasts a failover without a `leader` request. The service is slow_failover.py."""
 
+import re
 import sys
 from pathlib import Path
 
@@ -60,7 +61,7 @@ def test_an_isolation_and_a_crash_outlast_the_failover_although_the_primary_has_
 def test_a_wait_in_vain_fails_nothing():
     finished = run(NEVER_S, "recovery_timeout=5s")
     assert lengths_s(finished)["isolate-n1"] > 5 < lengths_s(finished)["crash-n1-before-replication"]
-    assert "still failed at the end of isolate-n1" in notes_of(finished)
+    assert re.search(r"isolate-n1 to \S+ s, but", notes_of(finished))
 
 
 @pytest.mark.parametrize(("failover_s", "overrides"), [(1, []), (NEVER_S, ["expect.promise=no-failover"])])

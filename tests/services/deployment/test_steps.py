@@ -17,6 +17,8 @@ from chaosctl.experiment.toml.dump import as_written, dump, dump_tables
 from chaosctl.experiment.values import toml_text
 from chaosctl.faults import FAULTS
 from chaosctl.recording.calls import calls_of
+from chaosctl.recording.event_types.runner import FaultLengthened
+from chaosctl.recording.events import events_of
 from chaosctl.reports.details.limits import not_tried, untested_notes
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
@@ -69,7 +71,7 @@ def keys_of(calls, f):
 
 def run_with_power_cuts(bug, *overrides):
     finished = run(STORE, bug, *ONLY_CRASHES, *overrides)
-    if not can_filter() or "Not tried: power-cut" in notes_of(finished):
+    if not can_filter() or "power-cut" in not_tried(finished.recording):
         pytest.skip("this machine cannot hold a sync, or cut the power of a disk")
     return finished
 
@@ -120,7 +122,7 @@ def test_the_crash_comes_even_if_the_machine_cannot_hold_syncs(monkeypatch):
         monkeypatch.setattr(f"chaosctl.services.{module}.can_filter", lambda: False)
     finished = run(STORE, "none", *ONLY_CRASHES)
     assert ends_as(finished.verdict, "pass"), finished.verdict.why
-    assert "Not tried: hold-syncs (to delay fsyncs, chaosctl needs seccomp" in notes_of(finished)
+    assert "seccomp" in not_tried(finished.recording)["hold-syncs"]
     assert [row.fault for row in step_rows(finished.recording)][-1].endswith("power-cut-before-sync")
 
 
@@ -233,7 +235,7 @@ def test_later_faults_outlast_a_slow_failover_and_quick_restarts_stay_quick():
     finished = run_steps(ELECTION, "slow", ["pause-leader", "isolate-follower", "restart-follower"])
     _, isolation, restart = (fault.end_ns - fault.start_ns for fault in Phases.of(finished.recording).faults)
     assert restart < 3.6 * NS_PER_S < isolation
-    assert "so chaosctl made faults last up to" in notes_of(finished)
+    assert events_of(finished.recording, FaultLengthened)
 
 
 @pytest.mark.processes

@@ -8,7 +8,7 @@ import pytest
 
 from chaosctl.cli.running import run_one
 from chaosctl.recording.calls import workload_calls
-from chaosctl.reports.details.limits import untested_notes
+from chaosctl.reports.details.limits import not_tried
 from chaosctl.reports.timeline.steps import step_rows
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.experiment.step import steps_of
@@ -46,7 +46,7 @@ def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_pat
     recording = finished.recording
     assert finished.verdict.checks["mutual-exclusion"].result == "fail"
     assert [row.fault for row in step_rows(recording)] == ["crash-all"]
-    assert "Not tried: reset, delay, partition, half-open (there is only one node)." in untested_notes(recording)
+    assert {"reset", "delay", "partition", "half-open"} <= not_tried(recording).keys()
 
     # Neither races nor holding the lock change the number of operations that availability counts.
     first_two_seconds = [call for call in workload_calls(recording) if call.due_ns < 2 * NS_PER_S]

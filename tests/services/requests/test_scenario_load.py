@@ -75,7 +75,7 @@ def test_an_iteration_that_fails_early_counts_with_all_its_requests(run):
     names = [call.invoked.f for call in calls]
     assert names.count("POST /orders/*") == names.count("POST /orders/*/pay") == names.count("POST /taken")
     assert any(call.error == "not-sent" for call in calls)
-    assert any(note.startswith("Not checked") for note in untested_notes(finished.recording))
+    assert any("chaosctl explore" in note for note in untested_notes(finished.recording))
 
 
 @pytest.mark.parametrize("status", [500, 404])
