@@ -4,8 +4,9 @@ The known answers come from the faults. A server that is paused for 1.5 s fails 
 clients wait for 1 s. A failover loses the writes of the replication lag: about 25 at 100 operations/s, and 5 at 20/s.
 """
 
-import html
 import re
+from collections import defaultdict
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,8 @@ from typer.testing import CliRunner
 
 import chaosctl
 from chaosctl.cli.app import app
+from chaosctl.recording.files.stored_run import read_run
+from chaosctl.reports.screen.notes import notes_of
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
@@ -43,10 +46,13 @@ def invoke(text, *options):
     return CliRunner().invoke(app, ["run", "--simulate", "e.toml", *options], env={"COLUMNS": "200"})
 
 
-def row(result, name):
-    """Return the text of the rows with this name on a first screen, or "" if there is none."""
-    found = re.search(rf"^. {name} +(.*(?:\n {{6,}}\S.*)*)", result.stdout, re.MULTILINE)
-    return " ".join(found[1].split()) if found else ""
+def notes_of_run(text):
+    """Return the notes of a simulated run, by their label."""
+    invoke(text)
+    notes = defaultdict(list)
+    for label, note in notes_of(read_run(Path("results/e/latest"))):
+        notes[label].append(note)
+    return notes
 
 
 def advised_lines(text):
@@ -159,82 +165,50 @@ CRASH = '{ kind = "crash", target = "n2", at = "2s", %s }'
     [
         (file_of("raft-election", CRASH % 'duration = "1s"', latency_ms=10), ""),
         (file_of("single", CRASH % 'disk = "keep"'), ""),
-        (
-            file_of("raft-election", latency_ms=11),
-            "protocol timeouts 2 times as long and rate 20/s instead of 100/s, because of a round trip of 22 ms",
-        ),
+        (file_of("raft-election", latency_ms=11), "timeouts 2 times.*20/s.*22 ms"),
         (file_of("raft-election", rest="network.timeout_factor = 2\nworkload.rate = 20"), ""),
-        (
-            file_of("single", latency_ms=200, rest="workload.rate = 20"),
-            "client timeout 4 s instead of 1 s, because of a round trip of 400 ms",
-        ),
-        (
-            file_of("single", CRASH % 'restart_after = "1h"', rest=REGIONS % 4),
-            "rate 20/s instead of 100/s, because of the regions; "
-            '"crash" cut short at 3 s, because the run\'s duration was over',
-        ),
-        (
-            file_of("paxos", CRASH % 'duration = "1s"'),
-            "proposals begin at 2 s, so that the first fault meets an undecided value",
-        ),
+        (file_of("single", latency_ms=200, rest="workload.rate = 20"), "client timeout 4 s.*400 ms"),
+        (file_of("single", CRASH % 'restart_after = "1h"', rest=REGIONS % 4), '20/s.*"crash".* 3 s'),
+        (file_of("paxos", CRASH % 'duration = "1s"'), "proposals.* 2 s"),
         (file_of("paxos", CRASH % 'duration = "1s"', rest='workload.options.start = "2s"'), ""),
     ],
     ids=["local", "no end", "slow", "stated", "far", "regions and cut short", "moved start", "stated start"],
 )
-def test_one_row_names_what_was_adapted_in_every_format(text, adapted):
-    assert row(invoke(text), "adapted") == adapted
-    markdown = CliRunner().invoke(app, ["report", "e", "--markdown"]).stdout.replace("\\", "")
-    CliRunner().invoke(app, ["report", "e", "--html"])
-    for source in (markdown, Path("results/e/latest/report.html").read_text(encoding="utf-8")):
-        page = " ".join(html.unescape(source).split())
-        assert adapted in page
-        assert bool(re.search(r"[|>] ?adapted *[|<]", page)) == bool(adapted)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("is_sticky", [False, True])
-def test_a_latency_says_that_it_includes_resends(is_sticky):
-    """A producer rejects a transfer after 200 ms without its broker, and a second producer after 200 ms more."""
-    rest = f'system.options.send_timeout = "200ms"\nworkload = {{ rate = 10, sticky = {str(is_sticky).lower()} }}'
-    pause = '{ kind = "pause", target = "n1", at = "1s" }'
-    latency = row(
-        invoke(file_of("transactional-message", pause, threshold="latency-max < 800ms", rest=rest)), "latency-max"
-    )
-    assert int(re.search(r"(\d+) ms", latency)[1]) // 200 == (1 if is_sticky else 2)
-    assert ("including resends to other nodes" in latency) is not is_sticky
+def test_one_note_names_what_was_adapted(text, adapted):
+    notes = notes_of_run(text)["Adapted"]
+    assert [bool(re.search(adapted, note)) for note in notes] == ([True] if adapted else [])
 
 
 # The two questions of Paxos.
 
-OPEN = 'a value that was not yet chosen before "crash"'
-CHOSEN = 'a value that was chosen before "crash"'
+OPEN, CHOSEN = "an undecided value", "a chosen value"
 MAJORITY = '{ kind = "crash", target = "majority", at = "1s", duration = "200ms", disk = "%s" }'
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("disk", "question", "other"), [("keep", OPEN, CHOSEN), ("wipe", CHOSEN, OPEN), ("lose-tail", CHOSEN, OPEN)]
+    ("disk", "tested", "other"), [("keep", OPEN, CHOSEN), ("wipe", CHOSEN, OPEN), ("lose-tail", CHOSEN, OPEN)]
 )
-def test_paxos_names_its_question_and_the_line_that_asks_the_other(disk, question, other):
+def test_paxos_names_the_untested_question_and_the_line_that_asks_it(disk, tested, other):
     text = file_of("paxos", MAJORITY % disk)
-    tested = row(invoke(text), "tested")
-    assert tested.startswith(question)
-    [line] = advised_lines(tested)
-    assert row(invoke(text + line), "tested").startswith(other)
+    notes = " ".join(chain(*notes_of_run(text).values()))
+    assert f"{other}: " in notes
+    [line] = advised_lines(notes)
+    assert f"{tested}: " in " ".join(chain(*notes_of_run(text + line).values()))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("keys", "start", "question"),
+    ("keys", "start", "untested"),
     [
-        ('at = "1s", duration = "1s"', "2500ms", 'no decision during "crash"'),
-        ('when = { message = "promise" }, duration = "1s"', "0s", OPEN),
-        ('when = { message = "propose_ok" }, duration = "1s"', "0s", CHOSEN),
+        ('at = "1s", duration = "1s"', "2500ms", 'a decision during "crash"'),
+        ('when = { message = "promise" }, duration = "1s"', "0s", CHOSEN),
+        ('when = { message = "propose_ok" }, duration = "1s"', "0s", OPEN),
     ],
 )
-def test_the_question_follows_from_the_run(keys, start, question):
+def test_the_question_follows_from_the_run(keys, start, untested):
     text = file_of("paxos", f'{{ kind = "crash", target = "n2", {keys} }}', rest=f'workload.options.start = "{start}"')
-    assert row(invoke(text), "tested").startswith(question)
+    assert notes_of_run(text)["Untested"][0].startswith(untested)
 
 
 @pytest.mark.thorough

@@ -86,5 +86,5 @@ def test_a_role_that_stops_every_node_is_pointed_out_and_the_advice_stops_one(si
         )
 
     report = unwrapped(report_of(run_with(f'target = "{role}"'), "--all"))
-    run = run_with(re.search(r"write (target = \S+?)\.? ", report)[1])
+    run = run_with(re.search(r"write (target = {.*?})", report)[1])
     assert len(run.recording.faults[0].targets) == 1

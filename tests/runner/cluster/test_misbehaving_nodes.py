@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from chaosctl.recording.files.stored_run import read_run
-from chaosctl.reports.details import tables
+from chaosctl.reports.screen.trouble import node_problems
 from chaosctl.runner.cluster import members
 from chaosctl.runner.journaling.journal import MAX_RECORDED_PROBLEMS
 from chaosctl.runner.runtimes.processes import Processes
@@ -43,7 +43,7 @@ def answering_nodes(run):
 
 
 def problem_report(run):
-    return "\n".join(tables.problem_lines(read_run(run.finished.folder)))
+    return "\n".join(node_problems(read_run(run.finished.folder)))
 
 
 @pytest.mark.thorough
@@ -132,7 +132,7 @@ def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     assert "n2 exited unexpectedly" in run.why
     assert "status 7" in run.why
     assert problem_counts(run) == {"n2": {"died": 1}}
-    assert "n2: exited unexpectedly 1x" in problem_report(run)
+    assert "n2 exited unexpectedly" in problem_report(run)
     assert (run.finished.folder / "nodes" / "n2" / "stderr.log").read_text() == "the disk is \x1b[5mon fire\n"
 
 
@@ -267,7 +267,7 @@ def test_a_forwarded_message_is_reported_but_passes(run_nodes):
     assert (run.verdict, set(run.outcomes("echo"))) == ("pass", {"ok"})
     count = sum(row.node == "n2" and row.type == "ok" for row in run.finished.recording.operations)
     assert problem_counts(run) == {"n2": {"foreign-source": count}}
-    assert "foreign-source: src is c2. This is correct only if the node forwards a message" in problem_report(run)
+    assert "src is c2" in problem_report(run)
 
 
 @pytest.mark.thorough
