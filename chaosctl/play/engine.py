@@ -52,8 +52,8 @@ class Forecast(msgspec.Struct):
     end_ns: int
     """When the faults would heal. If the last fault has only just started, it gets some time to have an effect."""
     verdict: str
-    why: str
-    downtime: str
+    answer: str
+    """What would have happened to the data and to the clients."""
     final_tables: TablesByName
     """The data of the nodes after the faults have healed. It is empty unless the verdict is "fail"."""
     damage: tuple[Damage, ...] = ()

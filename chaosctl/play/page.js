@@ -322,10 +322,9 @@ function drawClient() {
 function drawForecast(line) {
   line.className = frame.forecast?.verdict ?? "";
   if (frame.forecast) {
-    const { verdict, why, downtime } = frame.forecast;
+    const { verdict, answer } = frame.forecast;
     add(line, "b", {}, `If you ${frame.faults.length ? "heal and " : ""}finish: ${verdict.toUpperCase()}. `);
-    add(line, "span", {}, why);
-    if (frame.has_load) add(line, "span", {}, ` Downtime: ${downtime}.`);
+    add(line, "span", {}, answer);
   } else if (frame.has_moves && setup.speeds.length) {
     line.textContent = "Computing the verdict ...";
   } else {

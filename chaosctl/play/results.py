@@ -18,18 +18,18 @@ from chaosctl.play.data import SnapshotLog, tables_in
 from chaosctl.play.engine import Forecast, ShownRun
 from chaosctl.play.game import options_of
 from chaosctl.play.picture import exchange_words, first_served_ns, rows_between
-from chaosctl.recording.calls import Call, calls_of, workload_calls
+from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import StoredExperiment, StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import found_anomalies
-from chaosctl.reports.summary.summary import Summary, summary_of
-from chaosctl.reports.wording.formatting import format_measured, span_text
+from chaosctl.reports.details.tables import overall_value
+from chaosctl.reports.screen.answer import answer_of, brief_answer, clients_clause
+from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.runner.result import RunResult
 from chaosctl.support.error_messages import converting_errors
 from chaosctl.support.errors import ChaosctlError
-from chaosctl.support.text import as_sentence, printable
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.text import printable
 
 MAX_ANSWERS = 3
 MAX_CARD_LINES = 3
@@ -43,25 +43,12 @@ class JudgedGame(NamedTuple):
     snapshot_log: SnapshotLog
     end_ns: int
 
-    def summary(self) -> Summary:
-        experiment = StoredExperiment(highlight=self.run.plan.experiment.highlight)
-        return summary_of(StoredRun(Path(), {}, self.run.recording, self.run.verdict, self.run.metrics, experiment))
-
     def forecast(self, now_ns: int) -> Forecast:
-        """Return the verdict with one reason. A failure of consistency takes precedence over other reasons."""
-        summary = self.summary()
-        verdict = self.run.verdict.verdict
-        if verdict == "unknown":  # The advice is about keys of a file, which a player cannot change.
-            why = self.run.verdict.why_without_advice
-        elif verdict == "fail" and summary.reasons and summary.consistency.result != "fail":
-            why = summary.reasons[0]
-        else:
-            why = summary.consistency.value
+        """Return the verdict, with the answer that the screen of the finished game would have."""
+        run, verdict = _stored(self.run), self.run.verdict.verdict
         final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
-        damage = tuple(anomaly.damage for anomaly in found_anomalies(summary.run) if anomaly.check and anomaly.damage)
-        return Forecast(
-            now_ns, self.end_ns, verdict, as_sentence(printable(why)), self._downtime(summary), final_tables, damage
-        )
+        damage = tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
+        return Forecast(now_ns, self.end_ns, verdict, answer_of(run), final_tables, damage)
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
         """Return this game's column of a comparison: the texts for its anomaly, its downtime and its cost.
@@ -71,29 +58,30 @@ class JudgedGame(NamedTuple):
         """
         pattern = self.run.plan.subject.pattern
         assert pattern, "only a pattern is simulated"
+        run, healthy = _stored(self.run), _stored(without_faults)
         costs = []
         for name, words in pattern.cost_metrics.items():
-            measured = self.run.metrics.find(name)
+            measured = overall_value(run, name)
             if measured and measured.value:
-                amount = format_measured(measured, self.run.metrics[name].unit)
+                amount = measured_text(run, name, measured)
                 costs.append(f"{amount} {words}" if words else f"{name}: {amount}")
-        if latency := without_faults.metrics.find("latency-p50"):
-            costs.append(f"{format_measured(latency, without_faults.metrics['latency-p50'].unit)} fault-free latency")
-        forecast = self.forecast(self.end_ns)
-        anomaly = "none" if forecast.verdict == "pass" else forecast.why
-        return {"violation": anomaly, "downtime": forecast.downtime, "cost": printable("; ".join(costs))}
+        if latency := overall_value(healthy, "latency-p50"):
+            costs.append(f"{measured_text(healthy, 'latency-p50', latency)} fault-free latency")
+        anomaly = "none" if self.run.verdict.verdict == "pass" else brief_answer(run)
+        return {"violation": anomaly, "downtime": _downtime(run), "cost": printable("; ".join(costs))}
 
-    def _downtime(self, summary: Summary) -> str:
-        if not self.run.recording.info.load.is_scripted:
-            return summary.downtime.value
-        # The player's few operations cannot show how long an outage is.
-        calls = workload_calls(self.run.recording)
-        unserved_count = sum(map(_is_unserved, calls))
-        if unserved_count:
-            return f"{unserved_count} of {len(calls)} requests failed"
-        if not calls:
-            return "no requests"
-        return f"max latency {span_text(max(call.elapsed_ns for call in calls) / NS_PER_S)}"
+
+def _stored(result: RunResult) -> StoredRun:
+    """Return a run that exists only in memory in the form that reports read."""
+    experiment = StoredExperiment(highlight=result.plan.experiment.highlight)
+    return StoredRun(Path(), {}, result.recording, result.verdict, result.metrics, experiment)
+
+
+def _downtime(run: StoredRun) -> str:
+    """Return the downtime. The player's few operations cannot measure one, so they are counted instead."""
+    if run.recording.info.load.is_scripted:
+        return clients_clause(run) or "no requests"
+    return measured_text(run, "downtime", overall_value(run, "downtime")) or clients_clause(run) or NOT_MEASURED
 
 
 class ClientCard(NamedTuple):

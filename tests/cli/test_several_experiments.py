@@ -90,6 +90,9 @@ def test_json_is_a_short_summary_with_plain_numbers(run_folder):
     summary = json.loads(text)
     jsonschema.validate(summary, json.loads(SCHEMA.read_text()))
     assert len(text) < 5000
-    assert (summary["verdict"], [each["name"] for each in summary["missed_thresholds"]]) == ("fail", ["failover-time"])
+    assert (summary["verdict"], [each["name"].split()[0] for each in summary["missed_thresholds"]]) == (
+        "fail",
+        ["failover-time"],
+    )
     low, high = summary["bounds"]["downtime"]
     assert 0.05 < low <= summary["metrics"]["downtime"] <= high < 0.3  # An election starts after 0.1 to 0.2 s.

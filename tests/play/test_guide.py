@@ -37,4 +37,4 @@ def test_moves_give_the_verdict_and_leave_these_nodes_serving(arguments, moves, 
         picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, 2 * NS_PER_S)
         wait_for(lambda: engine.forecast and engine.forecast.time_ns == engine.now_ns)
     assert {outcome.node for outcome in picture.outcomes if outcome.is_served} == serving
-    assert engine.forecast.verdict == verdict, engine.forecast.why
+    assert engine.forecast.verdict == verdict, engine.forecast.answer

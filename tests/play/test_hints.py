@@ -46,7 +46,7 @@ def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
         go_to(engine, start_ms)
         assert not card_of(engine).is_met
         play(engine, hint.steps)
-        assert wait_for_verdict(engine) == hint.verdict, engine.forecast.why
+        assert wait_for_verdict(engine) == hint.verdict, engine.forecast.answer
         as_played = card_of(engine)
         assert as_played.is_met
         assert shows_anomaly_to_data(engine) == (hint.verdict == "fail")
@@ -54,7 +54,7 @@ def test_the_challenge_the_card_and_the_verdict_agree(pattern, start_ms):
         assert engine.remedies == list(hint.remedies)
         for remedy, verdict in hint.remedies.items():
             try_remedy(engine, remedy)
-            assert engine.view().forecast.verdict == verdict, engine.view().forecast.why
+            assert engine.view().forecast.verdict == verdict, engine.view().forecast.answer
             assert shows_anomaly_to_data(engine) == (verdict == "fail")
             engine.control(PlaybackControl("cure"))
             assert card_of(engine) == as_played
@@ -118,4 +118,4 @@ def test_a_player_who_leaves_the_hint_gets_no_advice_about_keys(pattern):
         go_to(engine, 2000)
         play(engine, [PlayerCommand("crash", ["n1"]), 300])
         wait_for_verdict(engine)
-        assert not re.search(r"`|\[\w+\]|--set|\b(workload|system|expect|faults)\.\w", engine.forecast.why)
+        assert not re.search(r"`|\[\w+\]|--set|\b(workload|system|expect|faults)\.\w", engine.forecast.answer)

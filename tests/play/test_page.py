@@ -89,7 +89,7 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         player.post("time", action="stop", value=player.frame()["now_ns"] / 1e9)
         now_ns = wait_for(lambda: (frame := player.frame())["is_paused"] and frame["now_ns"])
         forecast = wait_for(lambda: (each := player.frame()["forecast"]) and each["time_ns"] == now_ns and each)
-        page.wait_for_text("#forecast", re.escape(f"FAIL. {forecast['why']}"))
+        page.wait_for_text("#forecast", re.escape(f"FAIL. {forecast['answer']}"))
         loss = page.wait_for_text("#forecast", r"\d+ acknowledged [^.,]*")[0]
         page.click("#finish")
         page.wait_for_text("#command", "chaosctl run --simulate split-brain-played.toml")

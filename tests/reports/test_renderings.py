@@ -20,7 +20,7 @@ from chaosctl.support.errors import BadInput
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.logs import write_log
 from tests.reports.printed import report_of, unwrapped
-from tests.reports.samples import failed_run
+from tests.reports.samples import HOSTILE_TEXT, failed_run
 
 
 def terminal_report(run, width=80, *, show_all=False, **options):
@@ -56,9 +56,7 @@ def test_busy_machine_is_reported(store, render):
     why = "The machine was busy: messages arrived 0.7 ms late on average."
     verdict = {"verdict": "pass", "as_expected": True, "why": "1 check passed", "disturbance": why}
     run = store(RunBuilder().call(0, 5), verdict)
-    text = render(run)
-    assert text.count(why) == 1
-    assert "disturbed" in text.casefold() or "disturbance" in text
+    assert unwrapped(render(run)).count(why) == 1
     assert "disturb" not in terminal_report(store(RunBuilder().call(0, 5), verdict | {"disturbance": ""}))
 
 
@@ -111,22 +109,14 @@ def test_a_damaged_message_log_hides_no_verdict(store):
     assert "invalid row" in text
 
 
-@pytest.mark.thorough
-def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
-    text = markdown.render(store(*failed_run()))
-    assert text.startswith("## ✗ FAIL: by-hand (expected pass)\n")
-    assert "| ✗ fail | availability (faults) | 94 %, threshold: at least 95 % (40 samples) |" in text
-    assert "```text\navailability" in text
-    assert "### ✗ election-safety: two leaders in term 1" in text
-
-
 def test_markdown_escapes_node_output(store):
-    text = markdown.render(store(*failed_run()))
-    assert "<script>" not in "".join(text.split("```")[::2]), "outside of code blocks"
+    builder, verdict = failed_run()
+    verdict["checks"] = {"own": {"result": "fail", "why": HOSTILE_TEXT, "evidence": [{"text": "```\n<script>"}]}}
+    text = markdown.render(store(builder, verdict))
+    outside_code_blocks = "".join(text.split("```")[::2])
+    assert "<script>" not in outside_code_blocks
+    assert "\\*n3\\*" in outside_code_blocks
     assert "\x1b" not in text
-    evidence = next(line for line in text.splitlines() if "led term 1" in line)
-    assert "\\*n3\\*" in evidence
-    assert "\\`x\\`" in evidence
 
 
 def test_json_has_recorded_and_derived_data(store):

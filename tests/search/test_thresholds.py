@@ -123,7 +123,7 @@ def test_explore_fails_a_threshold_that_forbids_damage_and_leaves_a_file_that_re
     [failure] = document["groups"]
     assert (document["exit_code"], failure["violates"]) == (1, "stale-reads")
     repeated = json_of(f"run --simulate {failure['file']}")
-    assert [threshold["name"] for threshold in repeated["missed_thresholds"]] == ["stale-reads"]
+    assert [threshold["name"].split()[0] for threshold in repeated["missed_thresholds"]] == ["stale-reads"]
 
 
 @pytest.mark.thorough

@@ -23,8 +23,9 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.failed_requests import reasons_by_phase
-from chaosctl.reports.details.tables import threshold_name
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.details.tables import unit_of
+from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
 
 AVAILABILITY_WINDOWS = 100
@@ -32,18 +33,26 @@ AVAILABILITY_WINDOWS = 100
 
 
 MAX_TEXT_CHARS = 300
-MAX_THRESHOLDS = 8
-"""The limits on the length of texts and on the number of thresholds keep a `RunSummary` under 5 kB."""
+MAX_LINES = 8
+"""The limits on the length of texts and of lists keep a `RunSummary` at a few kB."""
 
 
 class MissedThreshold(msgspec.Struct, forbid_unknown_fields=True):
-    """A threshold whose `result` is "fail" or "unknown". Its `name` is its metric, and its scope if it has one."""
+    """A threshold whose `result` is "fail" or "unknown". Its `name` is its condition, such as "downtime < 1s"."""
 
     name: str
     result: Verdict
     value: float | None
     min: float | None
     max: float | None
+
+
+class Condition(msgspec.Struct, forbid_unknown_fields=True):
+    """A check, several checks or a threshold, with what was found. A line that only informs has no `result`."""
+
+    result: Verdict | None
+    name: str
+    value: str
 
 
 class RunSummary(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
@@ -58,9 +67,14 @@ class RunSummary(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """It is "error" if the run did not finish."""
     as_expected: bool
     """Whether the verdict is the one that the file expects, and the comparison with a baseline, if any, has passed."""
+    answer: str
+    """What happened to the data, and then to the clients, in the words of the terminal."""
     why: str
-    answers: dict[str, str]
-    """The rows "consistency" and "downtime" in words, and after a failure the row "fault"."""
+    """The reason that verdict.json records. For an unknown one, it says what to change."""
+    gate: list[Condition]
+    """The first eight conditions of the verdict, as the terminal shows them."""
+    notes: list[str]
+    """The first eight notes of the terminal, such as what chaosctl has adapted, or what a pass has not tested."""
     failed_checks: list[str]
     unknown_checks: list[str]
     missed_thresholds: list[MissedThreshold]
@@ -120,7 +134,7 @@ class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
 def summary_json(run: StoredRun) -> dict[str, Any]:
     """Return the run's `RunSummary` as built-in types."""
-    summary = summary_of(run)
+    screen = screen_of(run)
     verdict = run.verdict or VerdictDocument(verdict=Verdict.UNKNOWN)
     metrics = run.metrics or RunMetrics()
 
@@ -143,21 +157,23 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
     missed = []
     for each in verdict.thresholds:
         if each.result != "pass":
-            missed.append(MissedThreshold(threshold_name(each), each.result, each.value, each.min, each.max))
+            name = threshold_text(each, unit_of(run, each.metric))
+            missed.append(MissedThreshold(name, each.result, each.value, each.min, each.max))
 
-    answers = filter(None, (summary.consistency, summary.downtime, summary.fault))
     document = RunSummary(
         schema=1,
-        experiment=summary.name,
+        experiment=screen.headline.name,
         folder=str(run.folder),
         seed=run.metadata.get("seed"),
         verdict=verdict.verdict.value if run.verdict else "error",
-        as_expected=summary.is_expected and not run.unmet_baseline,
-        why=printable(" ".join(summary.reasons), MAX_TEXT_CHARS),
-        answers={row.name: printable(row.text, MAX_TEXT_CHARS) for row in answers},
+        as_expected=screen.headline.result is Verdict.PASS,
+        answer=printable(screen.answer, MAX_TEXT_CHARS),
+        why=printable(verdict.why or " ".join(run.recording.notes), MAX_TEXT_CHARS),
+        gate=[Condition(*line) for line in screen.gate[:MAX_LINES]],
+        notes=[printable(f"{label}: {text}", MAX_TEXT_CHARS) for label, text in screen.main_notes[:MAX_LINES]],
         failed_checks=list(failed_checks(run)),
         unknown_checks=[name for name, check in verdict.checks.items() if check.result == "unknown"],
-        missed_thresholds=missed[:MAX_THRESHOLDS],
+        missed_thresholds=missed[:MAX_LINES],
         baseline=run.baseline.verdict if run.baseline else None,
         metrics=values,
         bounds=bounds,

@@ -21,17 +21,16 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 from chaosctl.recording.files.origin import distinct_name
 from chaosctl.recording.files.search_documents import SweepDocument
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details import tables
 from chaosctl.reports.details.evidence import explain_checks
 from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.tables import ResultLine
 from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.screen.layout import screen_text
-from chaosctl.reports.searches import baseline_text
+from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.search_result import read_search_result
 from chaosctl.reports.searches.sweep_screen import threshold_line
-from chaosctl.reports.summary.summary import summary_of
-from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
@@ -68,7 +67,7 @@ def _document(results: Iterable[Element], errors: Mapping[str, str]) -> str:
 
 def _suite_of(run: StoredRun) -> Element:
     # GitLab keeps only one of several test cases with the same names, which may be the one that passed.
-    name = distinct_name(summary_of(run).name, run.folder)
+    name = distinct_name(screen_of(run).headline.name, run.folder)
     suite = Element("testsuite", name=name, time=f"{run.recording.info.end_ns / NS_PER_S:.3f}")
     properties = SubElement(suite, "properties")
     for key in ("seed", "runtime", "mechanism"):
@@ -86,24 +85,16 @@ def _suite_of(run: StoredRun) -> Element:
 
 
 def _add_verdict_case(suite: Element, run: StoredRun) -> None:
-    """Add the test case for the run as a whole."""
-    summary = summary_of(run)
+    """Add the test case for the run as a whole, which has its screen."""
+    screen = screen_of(run)
     case = SubElement(suite, "testcase", classname=str(suite.get("name")), name="verdict")
-    lines = [summary.sentence, *(f"{row.name}: {row.text}" for row in summary.rows)]
-    lines += [*summary.reasons, *quoted_lines(run), *summary.doubts, *tables.problem_lines(run), summary.tested]
-    lines += [f"{label}: {text}" for label, text in summary.reproduction.items()]
-
-    if (baseline := run.unmet_baseline) and (baseline.worse or summary.is_expected):
-        message = f"{baseline.verdict}: {baseline_text.title(baseline)}"
-        result = SubElement(case, "failure" if baseline.worse else "error", message=message, type="verdict")
-        lines.insert(0, baseline_text.render(baseline, UNICODE))
-    elif run.recording.complete and summary.is_expected:
-        result = SubElement(case, "system-out")
+    result = screen.headline.result if run.recording.complete else None
+    if result is Verdict.PASS:
+        outcome = SubElement(case, "system-out")
     else:
-        is_conclusive = run.recording.complete and summary.verdict not in ("unknown", "error")
-        tag = "failure" if is_conclusive else "error"
-        result = SubElement(case, tag, message=f"{summary.verdict}: {summary.expectation}", type="verdict")
-    result.text = "\n".join(lines)
+        tag = "failure" if result is Verdict.FAIL else "error"
+        outcome = SubElement(case, tag, message=f"{screen.headline.label}: {screen.answer}", type="verdict")
+    outcome.text = "\n".join([screen_text(screen, is_whole=True), "", *quoted_lines(run), *tables.about_lines(run)])
 
 
 def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines: list[str]) -> None:

@@ -1,9 +1,9 @@
 """The content of a report below its verdict: checks, thresholds, metrics by phase, and problems.
 
-    metrics                      before   faults    after       all
-    availability, timeout 0.5 s   100 %     71 %    100 %    87.8 %
-    operations, ok                   88       71      150       309
-    operations, failed                0       29        0        29
+    metrics              before   faults    after   whole run
+    availability          100 %     71 %    100 %        87 %
+    operations, ok           88       71      150         309
+    operations, failed        0       29        0          29
 
 The metrics table has a column per phase: before, during and after the faults, and the whole run. It has a row per
 slice. A slice is the part of a metric for one side of a partition, one region, or one `type`, such as failures. A
@@ -26,20 +26,18 @@ from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
+from chaosctl.reports.screen.values import NOT_MEASURED, PHASE_HEADINGS, measured_text
 from chaosctl.reports.wording.formatting import (
     CLOSED_LOOP_NOTE,
     OF_CLIENT_TIME,
-    format_limits,
-    format_measured,
+    first_paragraph,
     join_nonempty,
     region_label,
     slice_label,
     time_text,
-    with_deadline,
 )
+from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
-
-PHASE_COLUMNS = ("before", "faults", "after", "all")
 
 MAX_METRICS = 10
 """The number of metrics in a report without `--all`."""
@@ -79,6 +77,23 @@ class MetricTable(NamedTuple):
     """Sentences to print below the table."""
 
 
+def about_lines(run: StoredRun) -> list[str]:
+    """Return the description of the experiment, and what identifies this run of it."""
+    info, metadata = run.recording.info, run.metadata
+    settings = [f"seed {metadata.get('seed', '?')}"]
+    if info.load.has_clients:
+        settings.append(f"client timeout {info.timeout:g} s")
+    if commit := run.version_of("commit"):
+        settings.append(f"commit {commit}")
+    if float(metadata.get("slowdown") or 1) > 1:
+        settings.append(f"{metadata['slowdown']:g} times slower than real time")
+    if mechanism := {"streams": "a TCP proxy", "packets": "packet filters"}.get(str(metadata.get("mechanism"))):
+        settings.append(f"faults through {mechanism}")
+    # A counterexample of `verify` has not the faults of its file, and no seed reproduces it.
+    texts = [] if info.setup.is_counterexample else [first_paragraph(run.experiment.description), ", ".join(settings)]
+    return [printable(text) for text in texts if text]
+
+
 # Checks and thresholds.
 
 
@@ -91,8 +106,10 @@ def check_lines(run: StoredRun) -> list[ResultLine]:
 
 def threshold_lines(run: StoredRun) -> list[ResultLine]:
     """Return each threshold with its measured value, in the order of the experiment file."""
-    results = run.verdict.thresholds if run.verdict is not None else []
-    return [ResultLine(one.result, threshold_name(one), _threshold_text(run, one)) for one in results]
+    return [
+        ResultLine(each.result, threshold_text(each, unit_of(run, each.metric)), _finding(run, each))
+        for each in run.thresholds
+    ]
 
 
 def threshold_name(threshold: ThresholdResult) -> str:
@@ -103,16 +120,14 @@ def threshold_name(threshold: ThresholdResult) -> str:
     return printable(f"{metric} ({scope})" if scope else metric)
 
 
-def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
-    """Return "94.2 %, threshold: at least 95 % (412 samples)"."""
-    unit = unit_of(run, threshold.metric)
-    required = f"threshold: {format_limits(threshold.min, threshold.max, unit, strict=threshold.strict)}"
+def _finding(run: StoredRun, threshold: ThresholdResult) -> str:
+    """Return "94 %, from 412 samples", and then how the operations that have missed the threshold ended."""
     if threshold.value is None:
-        return printable(join_nonempty(": ", f"not measured, {required}", threshold.why))
-    value = join_nonempty(" ", format_measured(threshold, unit), time_share_words(run, threshold.metric))
+        return printable(join_nonempty(": ", NOT_MEASURED, threshold.why))
+    value = join_nonempty(" ", measured_text(run, threshold.metric, threshold), time_share_words(run, threshold.metric))
     basis = join_nonempty("; ", count_text(threshold.samples, "sample"), threshold.unanswered)
     explanation = " ".join(evidence.text for evidence in threshold.evidence)
-    return printable(join_nonempty(". ", f"{value}, {required} ({basis})", explanation))
+    return printable(join_nonempty(". ", f"{value}, from {basis}", explanation))
 
 
 # The metrics table.
@@ -124,26 +139,26 @@ def metric_table(run: StoredRun, *, show_all: bool) -> MetricTable:
     Values per node and per operation are only in `--json --all`. A run without faults has a single phase.
     """
     has_faults = any(row.phase == "applied" for row in run.recording.faults)
-    phases = PHASE_COLUMNS if has_faults else ("all",)
+    phases = list(PHASE_HEADINGS) if has_faults else ["all"]
     metrics = run.metrics or RunMetrics()
     rows: list[tuple[str, ...]] = []
     zeros: list[str] = []
     names = _metrics_in_registry_order(metrics) if show_all else _main_metrics(run)
     for name in names:
-        metric = metrics[name]
-        zero = format_measured(MeasuredValue(0), metric.unit)
-        for part, by_phase in _slices_of(metric):
+        zero = measured_text(run, name, MeasuredValue(0))
+        for part, by_phase in _slices_of(metrics[name]):
             if not show_all and not part.is_shown_by_default(name):
                 continue
-            label = _row_name(run, name, part)
-            cells = [format_measured(by_phase.get(phase), metric.unit) for phase in phases]
+            label = _row_name(name, part)
+            cells = [measured_text(run, name, by_phase.get(phase)) for phase in phases]
             is_zero_throughout = set(cells) <= {"", zero}
             is_zero_news = name == "availability" and bool(part.region)  # A whole region was never served.
             if not is_zero_throughout or is_zero_news:
                 rows.append((label, *cells))
             elif any(cells) and name != "operations":
                 zeros.append(label)
-    return MetricTable(phases, rows, list(_table_notes(run, names, zeros)))
+    headings = tuple(PHASE_HEADINGS[phase] for phase in phases)
+    return MetricTable(headings, rows, list(_table_notes(run, names, zeros)))
 
 
 def _table_notes(run: StoredRun, shown_metrics: list[str], zeros: list[str]) -> Iterator[str]:
@@ -168,10 +183,9 @@ def metrics_title(run: StoredRun) -> str:
 def _main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: availability, those that the experiment names, then others."""
     metrics = run.metrics or RunMetrics()
-    by_importance = ["availability"]
-    if run.verdict is not None:
-        by_importance += [threshold.metric for threshold in run.verdict.thresholds]
-    by_importance += [
+    by_importance = [
+        "availability",
+        *(threshold.metric for threshold in run.thresholds),
         *run.recording.info.contract.cost_metrics,
         *run.experiment.highlight,
         *DEFAULT_METRICS,
@@ -211,14 +225,13 @@ def _metrics_in_registry_order(measured: RunMetrics) -> list[str]:
     return built_in + user_defined
 
 
-def _row_name(run: StoredRun, metric: str, part: _Slice) -> str:
-    """Return "operations, failed", "availability, timeout 0.5 s, minority side" or "downtime, fault crash"."""
-    label = with_deadline(metric, {run.recording.info.timeout})
+def _row_name(metric: str, part: _Slice) -> str:
+    """Return "operations, failed", "availability, minority side" or "downtime, fault crash"."""
     words = [part.type, part.side, region_label(part.region)]
     if part.fault:
         words.append(f"fault {part.fault}")
     labels = [slice_label(word) for word in words if word]
-    return printable(", ".join([label, *labels]))
+    return printable(", ".join([metric, *labels]))
 
 
 # Problems.

@@ -1,6 +1,6 @@
 """Reports as one HTML file that needs no network, and is readable in light and dark, in print and by keyboard.
 
-- page.py renders one run. cards.py, tracks.py and plots.py supply its first screen.
+- page.py renders one run. tracks.py and plots.py supply its plot over time.
 - search_page.py and compare_page.py render the commands that make many runs.
 - index.py and trends.py render the overview of a results folder.
 - sequence.py, log.py, log_steps.py and states.py collect what templates/page.js draws as a sequence diagram.

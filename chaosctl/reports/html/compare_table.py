@@ -15,7 +15,7 @@ a claim about the designs, so it needs a difference that chance does not explain
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from chaosctl.analysis.metrics import METRICS, measures_damage
 from chaosctl.recording.files.search_documents import (
@@ -26,7 +26,6 @@ from chaosctl.recording.files.search_documents import (
     Series,
     label_text,
 )
-from chaosctl.reports.html.cards import Tone
 from chaosctl.reports.html.plots import AvailabilitySpan, Scale
 from chaosctl.reports.html.search_page import RunLink
 from chaosctl.reports.searches import compare_text
@@ -45,6 +44,8 @@ COST = "Cost"
 """The group of all other metrics that measure no damage."""
 
 SERIES_ORDER = ("fault", "anomaly", "availability")
+
+Tone = Literal["", "red", "amber", "violet"]
 
 
 class VariantHead(NamedTuple):

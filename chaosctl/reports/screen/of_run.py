@@ -26,18 +26,21 @@ def screen_of(run: StoredRun) -> Screen:
 
 
 def _build_screen(run: StoredRun) -> Screen:
-    # A counterexample of `verify` has no real times, and a run that has tested nothing has those of a healthy system.
-    has_numbers = not run.recording.info.setup.is_counterexample and not has_tested_nothing(run)
     return Screen(
         headline=headline_of(run),
         answer=answer_of(run),
         gate=gate_of(run),
-        strip=strip_of(run) if has_numbers else None,
-        table=table_of(run) if has_numbers and not failed_checks(run) else None,
+        strip=strip_of(run) if has_numbers(run) else None,
+        table=table_of(run) if has_numbers(run) and not failed_checks(run) else None,
         steps=steps_of(run),
         notes=notes_of(run),
         commands=commands_of(run),
     )
+
+
+def has_numbers(run: StoredRun) -> bool:
+    """Return False for a counterexample of `verify`, whose times are made up, and if a run has tested nothing."""
+    return not run.recording.info.setup.is_counterexample and not has_tested_nothing(run)
 
 
 def headline_of(run: StoredRun) -> Headline:

@@ -12,18 +12,17 @@ from chaosctl.analysis.facts.phases import ALL, BEFORE, FAULTS, Phases
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.screen.blocks import Table
-from chaosctl.reports.screen.values import measured_text
+from chaosctl.reports.screen.values import PHASE_HEADINGS, measured_text
 from chaosctl.support.text import printable
 
 METRICS_BY_PHASE = ("availability", "latency-p50", "latency-p95")
-HEADINGS = {BEFORE: "before", FAULTS: "faults", ALL: "whole run"}
 
 
 def table_of(run: StoredRun) -> Table | None:
     """Return the table without its empty rows and columns, or None if nothing was measured."""
     phases = [ALL]
     if Phases.of(run.recording).faults:
-        phases = [phase for phase in HEADINGS if phase == ALL or overall_value(run, "availability", phase)]
+        phases = [phase for phase in (BEFORE, FAULTS, ALL) if phase == ALL or overall_value(run, "availability", phase)]
     names = [*METRICS_BY_PHASE, "downtime", "dropped-requests"]
     names += [*run.recording.info.contract.cost_metrics, *run.experiment.highlight]
     rows = []
@@ -31,7 +30,7 @@ def table_of(run: StoredRun) -> Table | None:
         cells = [_cell(run, name, phase) for phase in phases]
         if any(cells):
             rows.append([printable(name), *cells])
-    return Table([HEADINGS[phase] for phase in phases], rows) if rows else None
+    return Table([PHASE_HEADINGS[phase] for phase in phases], rows) if rows else None
 
 
 def _cell(run: StoredRun, metric: str, phase: str) -> str:

@@ -7,6 +7,8 @@ from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_t
 
 NOT_MEASURED = "not measured"
 
+PHASE_HEADINGS = {"before": "before", "faults": "faults", "after": "after", "all": "whole run"}
+
 
 def measured_text(run: StoredRun, metric: str, measured: MeasuredValue | ThresholdResult | None) -> str:
     """Return one value of a metric with the sign of its doubt, or "" if there is no value."""

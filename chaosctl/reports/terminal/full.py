@@ -35,7 +35,7 @@ from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.by_fault import fault_timeline_of
 from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows, facts_of
 from chaosctl.reports.wording.commands import run_argument
-from chaosctl.reports.wording.formatting import first_paragraph, join_nonempty
+from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.reports.wording.symbols import Symbols, symbols_for
 from chaosctl.support.encodings import use_fallbacks
 from chaosctl.support.text import plural, printable
@@ -53,6 +53,13 @@ def standard_console() -> Console:
 
 def render(run: StoredRun, screen: Screen, console: Console, *, show_all: bool = False) -> None:
     """Print the report that begins with this screen. `show_all` adds all facts, evidence and metrics, and the logs."""
+    print_screen(replace(screen, commands=()), console, is_whole=True)
+    print_details(run, console, show_all=show_all)
+    console.print(Group("", *command_lines(_commands(run, screen, show_all=show_all))), crop=False)
+
+
+def print_details(run: StoredRun, console: Console, *, show_all: bool = False) -> None:
+    """Print the sections between the screen and the commands, each after an empty line."""
     symbols = symbols_for(console.encoding)
     width = min(console.width, parts.MAX_TEXT_WIDTH)
     is_about_incident = bool(failed_checks(run)) and not show_all
@@ -69,28 +76,12 @@ def render(run: StoredRun, screen: Screen, console: Console, *, show_all: bool =
         sections += [_metrics(run, symbols, console.width, show_all=show_all), *_failed_requests(run, width)]
     if show_all:
         sections.append(_logs(run))
-    sections.append(list(command_lines(_commands(run, screen, show_all=show_all))))
-
-    print_screen(replace(screen, commands=()), console, is_whole=True)
     for section in filter(None, sections):
         console.print(Group("", *section), crop=False)
 
 
 def _about(run: StoredRun, width: int) -> Section:
-    """Return the description of the experiment, and what identifies this run of it."""
-    info, metadata = run.recording.info, run.metadata
-    settings = [f"seed {metadata.get('seed', '?')}"]
-    if info.load.has_clients:
-        settings.append(f"client timeout {info.timeout:g} s")
-    if commit := run.version_of("commit"):
-        settings.append(f"commit {commit}")
-    if float(metadata.get("slowdown") or 1) > 1:
-        settings.append(f"{metadata['slowdown']:g} times slower than real time")
-    if mechanism := {"streams": "a TCP proxy", "packets": "packet filters"}.get(str(metadata.get("mechanism"))):
-        settings.append(f"faults through {mechanism}")
-    # A counterexample of `verify` has not the faults of its file, and no seed reproduces it.
-    texts = [] if info.setup.is_counterexample else [first_paragraph(run.experiment.description), ", ".join(settings)]
-    paragraphs = [parts.paragraph_of(printable(text), width) for text in texts if text]
+    paragraphs = [parts.paragraph_of(text, width) for text in tables.about_lines(run)]
     return [parts.title("about this run"), *paragraphs, parts.unwrapped_line(printable(f"  {run.folder}"), "dim")]
 
 

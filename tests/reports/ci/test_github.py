@@ -40,13 +40,12 @@ def test_annotations_point_at_unmet_lines(store):
     annotations = list(github.run_annotations(store(*failed_run()), "a,b.toml", EXPERIMENT))
     places = [line.partition("::")[2].partition("::")[0] for line in annotations]
     assert places == [
-        "error file=a%2Cb.toml,line=5,title=availability (faults)",
-        "warning file=a%2Cb.toml,line=8,title=failover-time",
         "error file=a%2Cb.toml,line=2,title=election-safety",
         "warning file=a%2Cb.toml,line=2,title=progress",
+        "error file=a%2Cb.toml,line=5,title=availability >= 95%25 during faults",
+        "warning file=a%2Cb.toml,line=8,title=failover-time <= 1s",
     ]
-    # Percent signs are escaped: GitHub unescapes them.
-    assert "94 %25, threshold: at least 95 %25" in annotations[0]
+    assert "::94 %25%0A" in annotations[2], "GitHub unescapes percent signs and line breaks"
 
 
 @pytest.mark.thorough
@@ -67,5 +66,5 @@ def test_a_run_in_a_workflow_leaves_annotations_and_a_summary(tmp_path, monkeypa
     result = CliRunner().invoke(app, ["run", "--simulate", "-q", str(file), "--results", str(tmp_path / "results")])
 
     assert result.exit_code == 1
-    assert "::error file=slow.toml,line=8,title=latency-p50::" in result.stderr
+    assert "::error file=slow.toml,line=8,title=latency-p50 <= 0.001ms::" in result.stderr
     assert "FAIL" in (tmp_path / "summary.md").read_text()

@@ -30,8 +30,8 @@ def test_one_case_per_check_and_threshold(store):
         "election-safety": ["failure"],
         "progress": ["skipped"],
         "monotonic-terms": ["system-out"],
-        "availability (faults)": ["failure"],
-        "failover-time": ["skipped"],
+        "availability >= 95% during faults": ["failure"],
+        "failover-time <= 1s": ["skipped"],
     }
 
 
@@ -60,7 +60,7 @@ def test_an_expected_violation_is_no_failure_beside_a_missed_threshold(store):
     run = store(*failed_run())
     run.experiment.expect.violates = ["election-safety"]
     results = results_by_case(run)
-    assert (results["election-safety"], results["availability (faults)"]) == (["system-out"], ["failure"])
+    assert (results["election-safety"], results["availability >= 95% during faults"]) == (["system-out"], ["failure"])
 
 
 @pytest.mark.parametrize("verdict", [None, {"verdict": "unknown", "as_expected": False, "exit_code": 4}])

@@ -12,7 +12,7 @@ from chaosctl.reports.html import log, page
 from chaosctl.reports.html.compare_table import variant_table
 from chaosctl.reports.html.plots import Scale, availability_spans
 from chaosctl.reports.html.tracks import tracks_of
-from chaosctl.reports.summary.main_results import downtime_rows
+from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.timeline.facts import facts_about_clients
 from chaosctl.search.compare.document import as_document
 from chaosctl.support.units import NS_PER_MS
@@ -40,9 +40,9 @@ def _laptop_screen(browser):
 @pytest.mark.usefixtures("_laptop_screen")
 def test_a_split_brain_is_told_without_scrolling(open_page, simulated):
     browser = open_page(simulated("split-brain/no-quorum"))
-    overview = browser.find_element(By.ID, "overview")
+    overview = browser.find_element(By.CLASS_NAME, "screen")
     assert overview.rect["y"] + overview.rect["height"] <= 768
-    for words in ("FAIL", "partition", "writes lost", "Downtime", "Availability", "also leader", "latency"):
+    for words in ("FAIL", "partition", "writes lost", "downtime", "availability", "also leader", "latency"):
         assert words in overview.text
 
     partition = browser.find_element(By.CSS_SELECTOR, ".of-fault rect").rect
@@ -109,21 +109,21 @@ def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
 
 @pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [*range(0, 1500, 50), 4000, 4500], range(0, 2500, 50)])
-def test_card_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
+def test_table_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
     builder = RunBuilder().fault(1000, 3000)
     for at_ms in calls_ms:
         builder.call(at_ms, 5, "info" if 1000 <= at_ms < 3000 else "ok")
     run = store(builder, {"verdict": "pass"})
-    length = downtime_rows(run)[0].number
+    length = next(row[-1] for row in screen_of(run).table.rows if row[0] == "downtime")
     assert tracks_of(run, None, SCALE)[-1].bars[0].label == length
-    assert next(facts_about_clients(run.recording)).text.endswith("of " + length.replace(">=", "at least"))
+    assert next(facts_about_clients(run.recording)).text.endswith(length)
 
 
 @pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(("verdict", "as_expected"), [("fail", True), ("fail", False), ("unknown", False)])
-def test_only_an_unmet_expectation_stands_out(store, verdict, as_expected):
+def test_an_expected_verdict_has_a_tick(store, verdict, as_expected):
     html = page.render(store(RunBuilder().call(0, 5), {"verdict": verdict, "as_expected": as_expected}))
-    assert ('class="chip unexpected"' in html) != as_expected
+    assert ('class="pill pass">✓' in html) == as_expected
 
 
 def test_two_rows_of_one_metric_both_name_their_phase():

@@ -18,6 +18,7 @@ from chaosctl.cli.report import report
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import Operation
+from chaosctl.reports.screen.of_run import screen_of
 from tests.analysis.metrics.run_builder import RunBuilder, make_run_info
 from tests.reports.conftest import CUT_OFF
 from tests.reports.samples import failed_run
@@ -33,29 +34,14 @@ def emulate_media(browser, scheme="light", media=""):
     browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": media, "features": features})
 
 
-def test_verdict_comes_first(open_page, store):
-    browser = open_page(store(*failed_run()))
-    lines = browser.find_element(By.TAG_NAME, "main").text.splitlines()
-    assert "FAIL" in lines[0]
-    assert lines[3] == "✗ Consistency"
-    assert "election-safety: two leaders in term 1" in lines
-    (next_step,) = (line for line in lines if line.startswith("Next: "))
-    assert "chaosctl report --transcript" in next_step, "the page itself is open already"
-
-
-def test_missed_threshold_is_listed_with_its_value(open_page, store):
-    row = open_page(store(*failed_run())).find_element(By.XPATH, "//section[h2='Thresholds']//tr")
-    assert row.text.startswith("✗ fail availability (faults) 94 %, threshold: at least 95 %")
-
-
-def test_only_what_has_failed_has_a_red_card(open_page, store):
-    tiles = open_page(store(*failed_run())).find_elements(By.CSS_SELECTOR, ".answers > *")
-    colours = [Color.from_string(tile.value_of_css_property("background-color")) for tile in tiles]
-    consistency, red = (
-        tile.text for tile, colour in zip(tiles, colours, strict=True) if colour.red > colour.green + 15
-    )
-    assert "2 leaders elected" in consistency
-    assert all(words in red for words in ("94 %", "✗", "during faults", "at least 95 %"))
+def test_the_page_begins_with_the_screen_in_which_only_a_failure_is_red(open_page, store):
+    run = store(*failed_run())
+    browser, screen = open_page(run), screen_of(run)
+    first, _subject, answer, *_ = browser.find_element(By.TAG_NAME, "main").text.splitlines()
+    assert (first, answer) == ("✗ FAIL by-hand", screen.answer)
+    cells = browser.find_elements(By.CSS_SELECTOR, ".gate th")
+    colours = [Color.from_string(cell.value_of_css_property("color")) for cell in cells]
+    assert [each.red > each.green + 50 for each in colours] == [line.result == "fail" for line in screen.gate]
 
 
 @pytest.mark.conformance
@@ -89,8 +75,8 @@ def test_node_output_is_escaped(open_page, store):
     browser.find_element(By.CSS_SELECTOR, "[data-time]").click()
     wait_until(lambda: any(title.text for title in browser.find_elements(By.CLASS_NAME, "title")[:1]))
     assert INJECTION in browser.find_element(By.CLASS_NAME, "states").get_property("textContent")
-    assert browser.title == "fail: by-hand"
-    assert INJECTION in browser.find_element(By.CLASS_NAME, "reason").text
+    assert browser.title == "FAIL: by-hand"
+    assert INJECTION in browser.find_element(By.CLASS_NAME, "sentence").text
     assert len(browser.find_elements(By.CSS_SELECTOR, "script")) == 1
     assert browser.find_elements(By.TAG_NAME, "img") == []
 
