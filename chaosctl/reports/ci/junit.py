@@ -94,7 +94,8 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     else:
         tag = "failure" if result is Verdict.FAIL else "error"
         outcome = SubElement(case, tag, message=f"{screen.headline.label}: {screen.answer}", type="verdict")
-    outcome.text = "\n".join([screen_text(screen, is_whole=True), "", *quoted_lines(run), *tables.about_lines(run)])
+    details = [*quoted_lines(run), *tables.problem_lines(run), *tables.about_lines(run)]
+    outcome.text = "\n".join([screen_text(screen, is_whole=True), "", *details])
 
 
 def _add_case(suite: Element, run: StoredRun, group: str, row: ResultLine, lines: list[str]) -> None:
