@@ -2,16 +2,29 @@
 
 import re
 from math import inf
+from pathlib import Path
 
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
+from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.screen.layout import screen_lines, screen_text
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from chaosctl.support.text import text_width
 
 RANGE = re.compile(r"(?P<sign>[<≥] )?(?P<low>-?[\d.]+)(?:–(?P<high>-?[\d.]+))?")
+
+
+def latest_run(experiment="*"):
+    """Return the last run of an experiment in the default results folder."""
+    [folder] = Path("results").glob(f"{experiment}/latest")
+    return read_run(folder.resolve())
+
+
+def suggested_commands(output):
+    """Return the arguments of each chaosctl command at the end of a screen or a report, as one line each."""
+    return re.findall(r"(?m)^  \w+ +chaosctl (.*)", re.sub(r" \\\n +", " ", output))
 
 
 def first_screen(run):

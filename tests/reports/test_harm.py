@@ -1,4 +1,4 @@
-"""A report leads with the worst harm, blames a fault that came before it, and names no promise for a lost write.
+"""A report leads with the worst harm, and blames only a fault that came before it.
 
 Each test builds the recording of a service by hand, with times in milliseconds, and lets chaosctl judge it.
 """
@@ -16,7 +16,6 @@ from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.of_run import screen_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
-from tests.reports.printed import report_of, unwrapped
 
 END_MS = 60_000
 FINAL_MS = END_MS + 60_000
@@ -53,10 +52,6 @@ def history(builder, text):
     return builder
 
 
-def all_text(run):
-    return unwrapped(report_of(run, "--all"))
-
-
 def names(faults):
     return [fault.row.name for fault in faults]
 
@@ -71,7 +66,6 @@ def suspects_by_anomaly(run):
 
 WRITTEN = "100 n1 w1; 200 n2 r1; 1200 n1 w2"
 LOST_IN_PARTITION = f"{WRITTEN}; 1300 n2 r1; 1400 n1 r2; 2500 n1 r1; 5000 n1 r1; end n1 r1; end n2 r1"
-ONLY_STALE = f"{WRITTEN}; 1300 n2 r1; 2500 n2 r2; end n1 r2; end n2 r2"
 LOST_IN_CRASH = f"{WRITTEN}; 2500 n2 r2; 5000 n1 r1; end n1 r1; end n2 r1"
 
 
@@ -130,45 +124,6 @@ def test_a_message_that_came_twice_is_the_first_answer(judged):
         builder.call(at_ms, 5, f="dequeue", value=value)
     run = judged(builder)
     assert found_anomalies(run)[0].damage.amount == 1
-    assert "at-least-once" in all_text(run)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("info", "promises"),
-    [
-        ({}, "eventual, cache, no-fsync, no-power-safety, saves-at-stop, no-durability"),
-        (
-            {"promises": ("no-fsync", "no-power-safety"), "leader_event": "became_leader"},
-            "eventual, cache, saves-at-stop, no-durability, stale-leader, no-failover",
-        ),
-    ],
-    ids=["no leader", "a leader and two promises"],
-)
-def test_a_failure_names_the_promises_that_the_file_may_still_set(judged, info, promises):
-    run = judged(with_faults(history(service(**info), ONLY_STALE)))
-    assert f": {promises}." in all_text(run)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    "operations",
-    [LOST_IN_PARTITION, LOST_IN_CRASH, "100 n1 w1; 200 n1 w2; end n1 r2; end n2 r1"],
-    ids=["in a partition", "in a crash", "only the leader has it"],
-)
-def test_no_promise_is_named_for_a_lost_write(judged, operations):
-    builder = service(leader_event="became_leader").event(1, "n1", "became_leader", term=1)
-    run = judged(with_faults(history(builder, operations)))
-    assert run.verdict.verdict == "fail"
-    assert "no-durability" not in all_text(run)
-
-
-@pytest.mark.parametrize(("counted_as", "is_named"), [(["lost-writes"], False), ([], True)])
-def test_no_promise_is_named_for_a_loss_that_only_a_check_has_seen(store, counted_as, is_named):
-    damage = {"amount": 1, "unit": "message", "effect": "gone", "counted_as": counted_as}
-    check = {"result": "fail", "why": "So.", "damage": [damage]}
-    verdict = {"verdict": "fail", "as_expected": False, "checks": {"total-queue": check}}
-    assert ("no-durability" in all_text(store(service("queue"), verdict))) == is_named
 
 
 @pytest.mark.rows(quick=1)

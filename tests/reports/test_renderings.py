@@ -84,16 +84,6 @@ def test_unfinished_run_has_no_verdict(store):
         assert "NO VERDICT" in text
 
 
-def test_problems_list_idle_faults_and_bad_nodes(store):
-    builder, verdict = failed_run()
-    builder.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")
-    builder.recording.faults[-1].phase = "never"
-    text = unwrapped(
-        terminal_report(store(builder, verdict, problems={"n2": {"malformed-line": 3}}), width=200, show_all=True)
-    )
-    assert all(fact in text for fact in ('"nap"', '"boom"', "no leader", "malformed-line"))
-
-
 def test_missing_rows_are_ignored(store):
     builder, verdict = failed_run()
     finding = {"text": "gone", "operations": [9999], "events": ["x/0/9"], "messages": [77], "faults": [8]}

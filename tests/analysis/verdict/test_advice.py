@@ -14,6 +14,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
 from tests.patterns.runs import transfer, with_faults, with_script
+from tests.reports.printed import suggested_commands
 
 MAX_ROUNDS = 2
 """One piece of advice may uncover the next problem."""
@@ -197,7 +198,7 @@ def test_suggested_commands_run(tmp_path, monkeypatch, experiment, results):
     for command in commands:  # The list grows by what each output suggests.
         result = CliRunner().invoke(app, command)
         assert result.exit_code == 0, (command, result.output)
-        suggested = map(shlex.split, re.findall(r"(?:[Nn]ext|metrics):? +chaosctl (.+)", result.stdout))
+        suggested = map(shlex.split, suggested_commands(result.stdout))
         commands += [arguments for arguments in suggested if arguments not in commands]
     assert len(commands) > 1
 

@@ -12,6 +12,8 @@ from typer.testing import CliRunner
 
 import chaosctl
 from chaosctl.cli.app import app
+from chaosctl.reports.screen.of_run import screen_of
+from tests.reports.printed import latest_run
 
 CRASH = 'kind = "crash", target = "n1", at = "1s", duration = "100ms"'
 FAILOVER = """{ kind = "crash", target = "primary", at = "1s" },
@@ -95,7 +97,7 @@ def test_later_faults_use_up_the_canaries_but_destroy_no_evidence(seed):
     pauses = '{ kind = "pause", target = "n2", at = "200ms", every = "100ms", duration = "50ms" }'
     workload = "options = { reads = 0, canaries = 10 }"
     assert simulate(SINGLE, f"{wipe}, {pauses}", workload, seed=seed).checks["durability"].result == "fail"
-    assert "canary keys were used up" in screen(SINGLE, pauses, "options = { canaries = 10 }")
+    assert "workload.options.canaries" in screen(SINGLE, pauses, "options = { canaries = 10 }")
 
 
 def test_a_script_gets_no_canaries_and_its_own_keys_are_read_back():
@@ -111,7 +113,7 @@ workload.script = [{{ at = "900ms", node = "n1", f = "write", value = ["mine", 1
 @pytest.mark.thorough
 def test_a_run_without_writes_does_not_claim_that_none_was_lost():
     text = screen(SINGLE, f"{{ {CRASH} }}", "options.reads = 1")
-    assert "durability was not tested" in text
+    assert "durability" not in latest_run().verdict.checks
     assert "no write lost" not in text
 
 
@@ -135,32 +137,29 @@ def test_a_write_that_may_still_arrive_is_not_called_lost_and_the_advice_decides
 def test_a_known_trade_off_fails_and_the_screen_gives_the_threshold_that_accepts_it(system, faults):
     text = screen(system, faults)
     assert "✗ FAIL" in text
-    assert "known trade-off" in text
     advised = re.search(r'thresholds = \["lost-writes <= (\d+)"\]', text)[1]
     accepted = screen(system, faults, rest=limit(advised))
     assert "✓ PASS" in accepted
-    assert "lost (allowed by the experiment)" in accepted
+    assert " lost" in screen_of(latest_run()).answer, "a pass does not hide the loss"
     assert simulate(system, faults, rest=limit(int(advised) - 1)).verdict != "pass"
 
 
 @pytest.mark.thorough
-def test_the_screen_says_if_its_threshold_would_leave_another_failure():
+def test_the_screen_gives_no_threshold_that_would_leave_another_failure():
     system = 'pattern = "primary-backup", options = { failover = "automatic" }'
-    warnings = set()
+    is_advised = set()
     for keys in (f"options.keys = {count}" for count in (3, 10, 30)):
-        text = screen(system, ISOLATION, keys)
-        advised = re.search(r'"lost-writes <= (\d+)"', text)[1]
-        is_warned = "The run would still fail linearizable" in text
-        checks = simulate(system, ISOLATION, keys, limit(advised)).checks
-        assert [name for name in checks if checks[name].result == "fail"] == (["linearizable"] if is_warned else [])
-        warnings.add(is_warned)
-    assert warnings == {True, False}
+        advised = re.search(r'"lost-writes <= (\d+)"', screen(system, ISOLATION, keys))
+        verdict = simulate(system, ISOLATION, keys, limit(advised[1] if advised else 1000))
+        assert verdict.violated == ([] if advised else ["linearizable"])
+        is_advised.add(bool(advised))
+    assert is_advised == {True, False}
 
 
 def test_an_erased_disk_is_no_trade_off():
     text = screen(EVENTUAL, '{ kind = "crash", target = "all", at = "1s", duration = "100ms", disk = "wipe" }')
     assert "✗ FAIL" in text
-    assert "trade-off" not in text
+    assert "lost-writes <=" not in text
 
 
 @pytest.mark.rows(quick=1)

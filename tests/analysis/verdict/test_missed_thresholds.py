@@ -3,14 +3,11 @@
 The runs that are built by hand have 100 operations and a timeout of 1 s. Times are in ms.
 """
 
-from pathlib import Path
-
 import pytest
-from typer.testing import CliRunner
 
 from chaosctl.analysis.verdict.thresholds import judge_thresholds
-from chaosctl.cli.app import app
 from chaosctl.experiment.model import Threshold
+from chaosctl.reports.sequence.of_run import diagram_of
 from tests.analysis.metrics.run_builder import MS, RunBuilder
 
 TIMEOUT = (1000, "info:net-timeout")
@@ -208,17 +205,10 @@ expect.thresholds = [{ metric = "availability", min = "99%" }]
 
 
 @pytest.mark.thorough
-def test_reports_draw_an_operation_that_missed_it_and_not_the_election():
-    Path("crash.toml").write_text(LEADER_CRASH)
-    screen = CliRunner().invoke(app, ["run", "--simulate", "crash.toml"]).stdout
-    *_, diagram, _commands, _verdict = screen.split("\n\n")
-    assert "which was down" in " ".join(screen.split())
-    assert "net-timeout" in diagram
-    assert "vote" not in diagram.replace("voter", "")
-
-    CliRunner().invoke(app, ["report", "--html"])
-    header = Path("results/crash/latest/report.html").read_text(encoding="utf-8").partition('class="story"')[0]
-    assert "which was down" in header
+def test_reports_draw_an_operation_that_missed_it_and_not_the_election(simulated):
+    drawn = " ".join(row.step.text for row in diagram_of(simulated(LEADER_CRASH)).rows())
+    assert "net-timeout" in drawn
+    assert "vote" not in drawn
 
 
 @pytest.mark.parametrize(

@@ -1,9 +1,7 @@
 """The load of a file that sets no rate, and the verdict if that load is too much for the system."""
 
 import pytest
-from typer.testing import CliRunner
 
-from chaosctl.cli.app import app
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.patterns import PATTERNS
@@ -86,13 +84,6 @@ def test_overload_misses_a_threshold_only_at_a_rate_that_the_file_sets(simulate,
 def test_fault_that_slows_answers_is_no_overload(simulate, fault):
     run = simulate(PATTERN, 1, [f'faults=[{{ {fault}, at = "1500ms", duration = "1500ms" }}]', "grace=0s", THRESHOLD])
     assert run.verdict == "fail", run.why
-
-
-@pytest.mark.thorough
-def test_first_screen_names_the_default_rate(tmp_path):
-    (tmp_path / "plain.toml").write_text(PATTERN)
-    output = CliRunner().invoke(app, ["run", "--simulate", "plain.toml"]).output
-    assert "default rate 100/s" in " ".join(output.split())
 
 
 @pytest.mark.thorough
