@@ -112,5 +112,5 @@ def test_a_demonstration_that_is_fixed_says_so(more):
     broken = CliRunner().invoke(app, demonstration)
     fixed = CliRunner().invoke(app, [*demonstration, "--set", "system.options.quorum=majority"])
     assert (broken.exit_code, fixed.exit_code) == (0, 1)
-    assert "NO CHECK FAILED" in fixed.output.splitlines()[0]
-    assert ["acknowledged writes lost" in each.output for each in (broken, fixed)] == [True, False]
+    assert "PASS" not in fixed.output.splitlines()[0]
+    assert [bool(re.search(r"[0-9] acknowledged writes", each.output)) for each in (broken, fixed)] == [True, False]

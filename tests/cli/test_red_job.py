@@ -2,7 +2,6 @@
 
 import itertools
 import os
-import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -16,6 +15,7 @@ from chaosctl.runner.planning import load_plan
 from chaosctl.support.errors import BadInput
 from tests.cli.ci_results import FAILING_EXPERIMENT, PASSING_EXPERIMENT, red_suites
 from tests.cli.commands import run_chaosctl, write
+from tests.reports.printed import suggested_commands
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
@@ -64,8 +64,8 @@ def go_to_laptop(tmp_path, monkeypatch):
     return go
 
 
-def command_after(label, output):
-    [command] = re.findall(rf"{label}: chaosctl (.*)", output)
+def repeat_command(output):
+    [command] = [command for command in suggested_commands(output) if command.startswith(("run ", "sweep "))]
     return command
 
 
@@ -112,10 +112,9 @@ def test_the_summary_begins_with_the_failure_and_folds_each_pass(monkeypatch):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
     run_chaosctl("run --simulate chaos", exit_code=1)
-    failure, *passes = Path("summary.md").read_text(encoding="utf-8").split("<details><summary>✓ PASS")
-    assert failure.startswith("## ✗ FAIL: bad")
-    assert command_after("Reproduce", failure) == "run --simulate --seed 1 chaos/b.toml"
-    assert ["Reproduce" in each for each in passes] == [False, False]
+    failure, *passes = Path("summary.md").read_text(encoding="utf-8").split("<details><summary>✓ ")
+    assert "chaosctl run --simulate --seed 1 chaos/b.toml" in failure
+    assert ["chaosctl run" in each for each in passes] == [False, False]
 
 
 @pytest.mark.thorough
@@ -128,13 +127,13 @@ def test_own_code_is_found_in_the_new_checkout_but_not_trusted(go_to_laptop, mon
     monkeypatch.chdir("chaos")
 
     report = run_chaosctl("report ../download/ids")
-    assert f"Commit: {commit}" in report
+    assert commit.strip() in report
     for command in ("check", "replay", "shrink"):
         with pytest.raises(BadInput, match=r"my laptop.*you have never run"):
             run_chaosctl(f"{command} ../download/ids")
     assert not Path("imported").exists()
 
-    run_chaosctl(command_after("Reproduce", report), exit_code=1)
+    run_chaosctl(repeat_command(report), exit_code=1)
     assert history_in("results/ids") == history_in("../download/ids")
     run_chaosctl("check ../download/ids", exit_code=1)
     run_chaosctl("shrink ../download/ids --limit 2")
@@ -148,7 +147,7 @@ def test_a_real_program_is_repeated_until_it_fails(go_to_laptop):
     system = 'system = { command = ["python3", "counter.py"], nodes = 1 }'
     workload = 'workload = { kind = "unique-ids", timeout = "30s" }'
     write({"node/e.toml": f'duration = "1s"\ngrace = "0s"\n{system}\n{workload}'})
-    command = command_after("Reproduce", run_chaosctl("run node/e.toml --seed 5", exit_code=1))
+    command = repeat_command(run_chaosctl("run node/e.toml --seed 5", exit_code=1))
     go_to_laptop()
     assert command.startswith("sweep --until-fail --first-seed 5")
     run_chaosctl(command, exit_code=1)

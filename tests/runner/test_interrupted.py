@@ -51,7 +51,7 @@ def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     assert wait_for_leftovers(program.mark, timeout_s=0) == []
 
     assert (process.returncode, stderr) == (ExitCode.INTERRUPTED, "")
-    assert "The run was interrupted" in output
+    assert "interrupted" in output
     run_json = json.loads((folder / "run.json").read_text())
     assert (run_json["complete"], run_json["interrupted"]) == (False, True)
     assert [row["phase"] for row in read_rows(folder / "faults.jsonl")][-2:] == ["applied", "healed"]
@@ -59,7 +59,7 @@ def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
 
     report = program.run("report", str(folder))
     assert (report.returncode, report.stderr) == (0, "")
-    assert "did not finish" in report.stdout
+    assert "interrupted" in report.stdout
     check = program.run("check", str(folder))
     assert (check.returncode, check.stderr) == (ExitCode.UNKNOWN, "")
 

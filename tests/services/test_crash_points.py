@@ -17,6 +17,7 @@ from chaosctl.cli.app import app
 from chaosctl.cli.running import run_one
 from chaosctl.node.file_points import FileStep, matches
 from chaosctl.recording.event_types.runner import FileStepSeen
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.runner.planning import load_plan
 from chaosctl.services.crash_points.chain import GRACEFUL_SHUTDOWN, CrashChain, PlannedCrash, faults_of
 from chaosctl.services.crash_points.coverage import PointCoverage
@@ -26,6 +27,7 @@ from chaosctl.services.experiment.step import steps_of
 from chaosctl.services.process.call_filter import can_filter
 from chaosctl.support.errors import BadInput
 from tests.conftest import HANG_TIMEOUT_S
+from tests.reports.printed import latest_run
 from tests.waiting import wait_until
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -49,7 +51,8 @@ def settings(*faults, wait_for_recovery=True):
 
 
 def chaosctl(command, file, *overrides):
-    result = CliRunner().invoke(app, [command, str(file), *(f"--set={each}" for each in overrides)])
+    options = ["--all"] if command == "run" else []
+    result = CliRunner().invoke(app, [command, str(file), *options, *(f"--set={each}" for each in overrides)])
     return result.exit_code, " ".join(result.stdout.split())
 
 
@@ -123,9 +126,8 @@ def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(wait_for_r
     )
     exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
     assert exit_code == 1
-    assert "are lost" in screen
+    assert latest_run().metrics.find("lost-writes").value
     assert "sync snapshot.new, truncate log, KILL." in screen
-    assert "no-durability" not in screen
     assert chaosctl("run", EXAMPLES / "snapshot/log-last.toml", *overrides)[0] == 0
 
 
@@ -275,17 +277,16 @@ def test_the_default_plan_names_a_missing_fsync_of_the_directory():
         "run", store_with('write_and_sync(log, records[-1] + "\\n")', f"{save}; records.clear()")
     )
     assert exit_code == 1
-    assert 'undid the rename of "draft" to "snapshot"' in screen
-    assert "set a promise" not in screen
+    assert '"draft" to "snapshot"' in screen
 
 
 @pytest.mark.processes
 @pytest.mark.conformance
 def test_the_default_plan_finds_a_graceful_shutdown_that_forgets_data():
     handler = "import signal; signal.signal(signal.SIGTERM, lambda *_: (values.clear(), take_snapshot(), os._exit(0)))"
-    exit_code, screen = chaosctl("run", store_with("host, port =", f"{handler}\nhost, port ="))
+    exit_code, _ = chaosctl("run", store_with("host, port =", f"{handler}\nhost, port ="))
     assert exit_code == 1
-    assert "Reads missed at least one of them after stop-all" in screen
+    assert "stop-all" in [fault.row.name for fault in blame_of(latest_run()).causes]
 
 
 @needs_filter

@@ -71,7 +71,7 @@ def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs
     assert "No space left on device" in result.stderr
     assert "Traceback" not in result.stderr
     assert result.stdout.startswith("exit 3\n")
-    assert "The run did not finish" in result.stdout
+    assert "NO VERDICT" in result.stdout
     assert result.returncode == 0
 
 

@@ -101,7 +101,8 @@ def output_with_scenario(action, *settings):
     write_files(f"{action}\nimport urllib.request; urllib.request.urlopen(os.environ['BASE_URL'])")
     scenario = json.dumps(["env", "MOMENT=scenario", sys.executable, "app.py", "scenario"])
     settings = ("system.environment.MOMENT=never", f"workload.scenario={scenario}", *settings)
-    command = [sys.executable, "-m", "chaosctl", "run", "real.toml", *(f"--set={each}" for each in settings)]
+    command = [sys.executable, "-m", "chaosctl", "run", "--all", "real.toml"]
+    command += [f"--set={each}" for each in settings]
     run = subprocess.run(command, capture_output=True, text=True, check=False)
     return " ".join((run.stdout + run.stderr).split())
 

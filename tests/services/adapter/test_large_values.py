@@ -152,8 +152,8 @@ def test_damaged_value_fails_the_run(operations, bug, promise, description):
         pytest.param(WRITE.replace("|text", ""), "0", False, id="numbers"),
     ],
 )
-def test_first_screen_names_the_option_only_if_it_would_help(write, size, has_note):
-    screen = CliRunner().invoke(app, ["run", write_files(experiment(program(READ + write), size))]).output
+def test_the_report_names_the_option_only_if_it_would_help(write, size, has_note):
+    screen = CliRunner().invoke(app, ["run", "--all", write_files(experiment(program(READ + write), size))]).output
     assert "PASS" in screen
     assert ("workload.options.value_size" in screen) == has_note
 
