@@ -26,7 +26,7 @@ class _TimingProblem(NamedTuple):
     """Why a time in the file does not suit its network, and what to change."""
 
     reason: str
-    remedy: str
+    advised_s: dict[str, float]
 
 
 class TimeoutAdvice:
@@ -50,7 +50,13 @@ class TimeoutAdvice:
     def text(self) -> str:
         """What to change so that the times in the file suit its network; empty if they do."""
         problem = self._timeout_problem()
-        return f"{problem.reason} {problem.remedy}" if problem else ""
+        return f"{problem.reason} Set {_assignments_text(problem.advised_s)}." if problem else ""
+
+    @property
+    def values(self) -> dict[str, str]:
+        """The durations that suit the network, by their keys; empty if those in the file do."""
+        problem = self._timeout_problem()
+        return {key: duration_text(seconds) for key, seconds in problem.advised_s.items()} if problem else {}
 
     @property
     def reason(self) -> str:
@@ -138,8 +144,7 @@ class TimeoutAdvice:
         client_timeout = self._timeouts.client_timeout
         if advised_s == {client_timeout.key: client_timeout.default_s}:
             cause = max(cause, self._round_trips.to_clients, key=attrgetter("seconds"))
-        remedy = f"Set {_assignments_text(advised_s)}."
-        return _TimingProblem(f"Some timeouts are too short for {cause.text}.", remedy)
+        return _TimingProblem(f"Some timeouts are too short for {cause.text}.", advised_s)
 
 
 def _assignments_text(seconds_by_key: dict[str, float]) -> str:

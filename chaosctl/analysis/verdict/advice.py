@@ -20,7 +20,8 @@ from msgspec.structs import asdict
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import fault_periods
 from chaosctl.analysis.metrics.demand import demand_of
-from chaosctl.analysis.verdict.result import CheckResult, Verdict, untested
+from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
+from chaosctl.analysis.verdict.result import Advice, CheckResult, Verdict, untested
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import NeverAsked
@@ -69,10 +70,10 @@ def too_few_final_reads(recording: Recording, why: str, **counts: int) -> CheckR
     """
     final_reads = [call for call in calls_of(recording) if call.invoked.final]
     if is_user_file(recording.info.workload) and not final_reads:
-        advice = f"In {recording.info.workload}, let `final()` return reads with `final=True`."
+        advice = Advice(f"In {recording.info.workload}, let `final()` return reads with `final=True`.")
         return _untested_with_advice(recording, "The workload sent no final reads.", advice, counts)
-    if advice := advice_on_failures(recording, final_reads):
-        return _untested_with_advice(recording, why, advice, counts)
+    if remedy := advice_on_failures(recording, final_reads):
+        return _untested_with_advice(recording, why, remedy, counts)
     if not any(call.outcome == "ok" for call in workload_calls(recording)):  # Then there may be no key to read.
         return too_few_operations(recording, why, **counts)
     return not_applicable(recording, why, **counts)
@@ -84,7 +85,8 @@ def still_settling(recording: Recording, why: str, **counts: int) -> CheckResult
     wait_start_ns = recording.info.end_ns
     first_read_ns = next((row.time for row in recording.operations if row.final), wait_start_ns)
     settle_s = max(1, (first_read_ns - wait_start_ns) / NS_PER_S)  # At least 1 s: a multiple of 0 would be no advice.
-    return _untested_with_advice(recording, why, f'Set settle = "{math.ceil(EXTENSION_FACTOR * settle_s)}s".', counts)
+    advice = Advice.to_set({"settle": f"{math.ceil(EXTENSION_FACTOR * settle_s)}s"})
+    return _untested_with_advice(recording, why, advice, counts)
 
 
 class NotApplicable(CheckResult, frozen=True):
@@ -112,34 +114,34 @@ def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult
 # Sentences for the reasons of checks and runs.
 
 
-def advice_for_more_operations(recording: Recording, f: str | None = None) -> str:
+def advice_for_more_operations(recording: Recording, f: str | None = None) -> Advice:
     """Return what to change so that more operations get an answer. With `f`, that operation must be sent more often."""
     info = recording.info
     calls = workload_calls(recording)
     result_count = sum(call.has_result for call in calls)
     if info.load.is_scripted:
-        return "Add operations to workload.script."
+        return Advice("Add operations to workload.script.")
     if not calls:
         length_ns = max(info.end_ns, NS_PER_S)
         rate = math.ceil(ENOUGH_OPERATIONS * NS_PER_S / length_ns)
-        return f"Set workload.rate = {rate}."
+        return Advice.to_set({"workload.rate": rate})
     if not result_count and (advice := advice_on_failures(recording, calls)):
         return advice
     if result_count >= ENOUGH_OPERATIONS and f is None:
-        return "A longer run will not help: change workload.options or the faults, or remove this check."
+        return Advice("A longer run will not help: change workload.options or the faults, or remove this check.")
 
     # Aim for twice the need, because clients choose operations at random.
     factor = max(EXTENSION_FACTOR, 2 * ENOUGH_OPERATIONS / len(calls))
     # Faults may last as long as `duration` does. If they stop most operations, only time without them helps.
     key = "duration" if 2 * result_count > len(calls) else "grace"
-    return f'Set {key} = "{math.ceil(factor * info.end_ns / NS_PER_S)}s".'
+    return Advice.to_set({key: f"{math.ceil(factor * info.end_ns / NS_PER_S)}s"})
 
 
-def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
-    """Return what to change so that the failed ones among these calls succeed, or "" if none failed."""
+def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> Advice | None:
+    """Return what to change so that the failed ones among these calls succeed, or None if none failed."""
     failures = [call for call in calls if not call.has_result]
     if not failures:
-        return ""
+        return None
     info = recording.info
     faults_start_ns = min((fault.start_ns for fault in fault_periods(recording, info.end_ns)), default=END_OF_TIME)
     count_in_faults = sum(
@@ -148,44 +150,59 @@ def advice_on_failures(recording: Recording, calls: Sequence[Call]) -> str:
     if count_in_faults > MOSTLY * len(failures):
         # The faults may explain every failure, so the system needs requests without them.
         if info.load.is_scripted:
-            return "Add operations to workload.script after the faults."
-        return f'Set grace = "{math.ceil(max(info.end_ns / NS_PER_S, info.timing.recovery))}s".'
+            return Advice("Add operations to workload.script after the faults.")
+        return Advice.to_set({"grace": f"{math.ceil(max(info.end_ns / NS_PER_S, info.timing.recovery))}s"})
 
     [(error, _)] = Counter(call.last.error_label or "net-timeout" for call in failures).most_common(1)
     if error == "net-timeout":
         return timeout_advice(recording)
-    return f"Remove the cause of the error {error}."
+    return Advice(f"Remove the cause of the error {error}.")
 
 
-def timeout_advice(recording: Recording) -> str:
+def timeout_advice(recording: Recording) -> Advice:
     """Return the advice for operations that timed out, where the system may be merely slow.
 
     A longer timeout does not help an overloaded node, because its queue would only grow longer.
     """
     if overloads := overloads_of(recording):
-        return f"{overloads[0].node} was overloaded. {capacity_advice(recording)}"
+        return capacity_advice(recording).after(f"{overloads[0].node} was overloaded.")
+    return longer_timeout_advice(recording)
+
+
+def longer_timeout_advice(recording: Recording) -> Advice:
+    """Return the advice to let clients wait longer for a response."""
     timeout_s = max(SLOW_SYSTEM_HEADROOM * recording.info.timeout, CLIENT_TIMEOUT_S)
-    return f'If responses take longer, set workload.timeout = "{timeout_s:g}s".'
+    text = f'If responses take longer, set workload.timeout = "{timeout_s:g}s".'
+    return Advice(text, (f"workload.timeout={timeout_s:g}s",))
 
 
-def longer_recovery_advice(timeout_ns: int) -> str:
+def short_timeouts_gap(recording: Recording) -> CoverageGap | None:
+    """Return which timeouts of the file are too short for its network, with better values. None if none is."""
+    timing = recording.info.timing
+    if not timing.advised_timeouts:
+        return None
+    return CoverageGap("short-timeouts", timing.timeout_reason, Advice.to_set(timing.advised_timeouts))
+
+
+def longer_recovery_advice(timeout_ns: int) -> Advice:
     """Return the advice for a system that has not recovered within this `recovery_timeout`."""
     suggested_s = max(1, round(EXTENSION_FACTOR * timeout_ns / NS_PER_S))
-    return f'If it needs longer, set recovery_timeout = "{suggested_s}s".'
+    text = f'If it needs longer, set recovery_timeout = "{suggested_s}s".'
+    return Advice(text, (f"recovery_timeout={suggested_s}s",))
 
 
-def longer_faults_advice(recording: Recording) -> str:
+def longer_faults_advice(recording: Recording) -> Advice:
     """Return the advice for faults that have ended before the requests in them could show success or failure."""
     demand = demand_of(recording)
     needed_ns = EXTENSION_FACTOR * demand.longest_healthy_ns
     if all(end_ns - start_ns >= needed_ns for start_ns, end_ns in demand.lasting_spans):
-        return f"Raise {load_key(recording)}."  # Some clients have sent their only requests at the end of a fault.
-    return f"Let each fault last at least {math.ceil(needed_ns / NS_PER_MS)} ms, within `duration`."
+        return Advice(f"Raise {load_key(recording)}.")  # Some clients sent their only requests at the end of a fault.
+    return Advice(f"Let each fault last at least {math.ceil(needed_ns / NS_PER_MS)} ms, within `duration`.")
 
 
-def capacity_advice(recording: Recording) -> str:
+def capacity_advice(recording: Recording) -> Advice:
     """Return the advice for a simulated node that had too much work."""
-    return f"Reduce {load_key(recording)}, or lower cpu.message."
+    return Advice(f"Reduce {load_key(recording)}, or lower cpu.message.")
 
 
 def load_key(recording: Recording) -> str:
@@ -216,7 +233,7 @@ def unmatched_responses_clause(recording: Recording) -> str:
     return f": {count} responses matched no request, first from {first.node}: {first.line}"
 
 
-def _untested_with_advice(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:
+def _untested_with_advice(recording: Recording, why: str, advice: Advice, counts: dict[str, int]) -> CheckResult:
     """Return an unknown result, with the advice only if a change to the experiment file can help."""
     if not _can_advice_help(recording):
         return untested(why, **counts)

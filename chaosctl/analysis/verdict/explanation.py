@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from chaosctl.analysis.verdict.advice import short_timeouts_gap
 from chaosctl.analysis.verdict.busy_machine import describe_disturbance
 from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.analysis.verdict.overload import OVERLOADED
@@ -33,6 +34,8 @@ class VerdictReason(NamedTuple):
     """A short label that runs with the same reason share, such as the name of a check."""
     text_without_advice: str = ""
     """If `text` ends with advice: the part before it."""
+    settings: tuple[str, ...] = ()
+    """The arguments of `--set` that follow this advice."""
 
 
 class VerdictTexts(NamedTuple):
@@ -40,6 +43,7 @@ class VerdictTexts(NamedTuple):
 
     why: str
     why_without_advice: str
+    settings: tuple[str, ...]
     cause: str
     reasons: list[str]
     disturbance: str
@@ -52,7 +56,7 @@ def explain(
     """Return the main reason for a verdict followed by the `remark`, and how a busy machine disturbed the run."""
     checks, thresholds, gaps, _waived = grounds
     ordered_checks = {name: checks[name] for name in in_report_order(checks, expect.violates)}
-    reasons = [VerdictReason(gap.text, gap.disturbance, gap.cause, text_without_advice=gap.reason) for gap in gaps]
+    reasons = [_reason_from_gap(gap) for gap in gaps]
     if verdict is Verdict.UNKNOWN:
         reasons = _with_overriding_reason(reasons, recording, ordered_checks)
     main = _main_reason(verdict, ordered_checks, thresholds, reasons)
@@ -63,13 +67,16 @@ def explain(
         why = f"{as_sentence(main.text)} {remark.text}"  # The user's own check may not end its sentence.
         cited_disturbances.append(remark.disturbance)
     why_without_advice = ""
+    settings: tuple[str, ...] = ()
     if verdict is Verdict.UNKNOWN:
         why_without_advice = main.text_without_advice or main.text
+        settings = main.settings
 
     disturbance = _disturbance(recording, [*reasons, *checks.values(), *thresholds])
     return VerdictTexts(
         why=why,
         why_without_advice=why_without_advice,
+        settings=settings,
         cause=main.cause,
         reasons=[reason.text for reason in reasons],
         disturbance=disturbance,
@@ -79,9 +86,11 @@ def explain(
 
 def reason_from(label: str, result: CheckResult | ThresholdResult) -> VerdictReason:
     reason = result.why_without_advice or result.why
-    return VerdictReason(
-        f"{label}: {result.why}", result.disturbance, cause=label, text_without_advice=f"{label}: {reason}"
-    )
+    return VerdictReason(f"{label}: {result.why}", result.disturbance, label, f"{label}: {reason}", result.settings)
+
+
+def _reason_from_gap(gap: CoverageGap) -> VerdictReason:
+    return VerdictReason(gap.text, gap.disturbance, gap.cause, gap.reason, gap.settings)
 
 
 def _with_overriding_reason(
@@ -95,12 +104,11 @@ def _with_overriding_reason(
             overloads = [reason for reason in reasons if reason.cause == OVERLOADED]
             others = [reason for reason in reasons if reason.cause != OVERLOADED]
             return [*overloads, reason_from(name, check), *others]
-    advice = recording.info.timing.timeout_advice  # Set if the system's timeouts are too short for its network.
+    short_timeouts = short_timeouts_gap(recording)
     # Short timeouts explain why a run tested too little. A threshold that is undecided by itself has its own reason.
     has_tested_too_little = bool(reasons) or any(check.result is Verdict.UNKNOWN for check in checks.values())
-    if advice and recording.complete and has_tested_too_little:
-        without_advice = recording.info.timing.timeout_reason
-        return [VerdictReason(advice, cause="short-timeouts", text_without_advice=without_advice), *reasons]
+    if short_timeouts and recording.complete and has_tested_too_little:
+        return [_reason_from_gap(short_timeouts), *reasons]
     return reasons
 
 

@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from chaosctl.recording.files.verdict_document import Advice
+
 BUSY_MACHINE = "busy-machine"
 """The cause of a gap that the delays of the machine explain."""
 
@@ -11,12 +13,17 @@ class CoverageGap(NamedTuple):
 
     cause: str
     reason: str
-    advice: str | None = None
+    advice: Advice | None = None
 
     @property
     def text(self) -> str:
         """The reason, followed by the advice if there is any."""
-        return self.reason if self.advice is None else f"{self.reason} {self.advice}"
+        return self.reason if self.advice is None else f"{self.reason} {self.advice.text}"
+
+    @property
+    def settings(self) -> tuple[str, ...]:
+        """The arguments of `--set` that follow the advice."""
+        return self.advice.settings if self.advice else ()
 
     @property
     def disturbance(self) -> str:

@@ -33,10 +33,11 @@ from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.node_lifetimes import downtimes_of, nodes_down_at
 from chaosctl.analysis.facts.overloads import saturated_spans
 from chaosctl.analysis.facts.phases import fault_periods
-from chaosctl.analysis.verdict.advice import capacity_advice, load_key
+from chaosctl.analysis.verdict.advice import capacity_advice, load_key, short_timeouts_gap
 from chaosctl.analysis.verdict.busy_machine import describe_busy_machine, time_lost_ns
-from chaosctl.analysis.verdict.overload import describe_backlog
-from chaosctl.analysis.verdict.result import CheckResult, Verdict
+from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
+from chaosctl.analysis.verdict.overload import OVERLOADED, describe_backlog, rate_advice
+from chaosctl.analysis.verdict.result import Advice, CheckResult, Verdict
 from chaosctl.recording.event_types.runner import RateNotKept, ServerExited, ServerKilled, ServerStarted
 from chaosctl.recording.events import events_of
 from chaosctl.recording.files.verdict_document import Overdue
@@ -97,9 +98,9 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     checked_at_ns = info.end_ns if finding.until_ns is None else finding.until_ns
     # Even a correct system may never make progress if its timeouts are too short for the network, or if it is
     # overloaded.
-    short_timeouts = info.timing.timeout_advice if info.timing.short_timeouts else ""
-    if reason := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
-        return as_suspected(result, reason)
+    short_timeouts = short_timeouts_gap(recording) if info.timing.short_timeouts else None
+    if gap := short_timeouts or why_no_spare_capacity(recording, checked_at_ns):
+        return as_suspected(result, gap.reason, gap.advice)
 
     # A node with a damaged file may stay down for good, so the system has to manage without it.
     needed_nodes = set(finding.waits_for) - damaged_nodes(recording, checked_at_ns)
@@ -126,20 +127,23 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     return result
 
 
-def why_no_spare_capacity(recording: Recording, time_ns: int) -> str | None:
+def why_no_spare_capacity(recording: Recording, time_ns: int) -> CoverageGap | None:
     """Return a reason with advice if the system had too much work at this time, or else None.
 
     There are three signs: a backlog was still draining, chaosctl's default rate had built up a queue, or a simulated
     node was saturated. The advice is to lower the load, because more time may not help.
     """
     if is_backlog_draining(recording, time_ns):
-        return f"The system was overloaded, and its backlog was still draining. Reduce {load_key(recording)}."
+        reason = "The system was overloaded, and its backlog was still draining."
+        return CoverageGap(OVERLOADED, reason, Advice(f"Reduce {load_key(recording)}."))
     if recording.info.load.default_rate and describe_backlog(recording):
-        return "The default rate had built up a queue, so this may only be a delay. Set a lower workload.rate."
+        reason = "The default rate had built up a queue, so this may only be a delay."
+        return CoverageGap(OVERLOADED, reason, rate_advice(recording))
     spans = saturated_spans(recording)
     if not overlapping_spans(spans, (time_ns - RECENT_SATURATION_NS, time_ns)):
         return None
-    return f"A node was still saturated, so this may only be a delay. {capacity_advice(recording)}"
+    reason = "A node was still saturated, so this may only be a delay."
+    return CoverageGap(OVERLOADED, reason, capacity_advice(recording))
 
 
 def _time_limits(recording: Recording, finding: Overdue, checked_at_ns: int) -> list[_TimeLimit]:
@@ -206,9 +210,10 @@ def _lost_to_machine_ns(recording: Recording, limit: _TimeLimit, checked_at_ns: 
 # Suspected results, and their reasons.
 
 
-def as_suspected(result: CheckResult, reason: str) -> CheckResult:
+def as_suspected(result: CheckResult, reason: str, advice: Advice | None = None) -> CheckResult:
     """Return a failed result as unknown: it may be a bug, but `reason` can explain it too."""
-    return replace(result, result=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
+    suspected = replace(result, result=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
+    return suspected.with_advice(advice) if advice else suspected
 
 
 def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:
@@ -252,7 +257,6 @@ def with_time_advice(result: CheckResult, more_time_s: Mapping[str, float]) -> C
     return result.with_advice(time_advice(more_time_s))
 
 
-def time_advice(more_time_s: Mapping[str, float]) -> str:
-    """Return a sentence such as `Set grace = "2s".`."""
-    settings = [f'{key} = "{seconds:g}s"' for key, seconds in more_time_s.items()]
-    return f"Set {' and '.join(settings)}."
+def time_advice(more_time_s: Mapping[str, float]) -> Advice:
+    """Return advice such as `Set grace = "2s".`."""
+    return Advice.to_set({key: f"{seconds:g}s" for key, seconds in more_time_s.items()})

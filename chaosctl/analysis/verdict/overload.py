@@ -24,6 +24,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.analysis.verdict.advice import capacity_advice, error_text, load_key, timeout_advice
+from chaosctl.analysis.verdict.result import Advice
 from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.event_types.runner import IterationFailed, ScenarioLearned, StepEnded
 from chaosctl.recording.events import events_of
@@ -69,7 +70,7 @@ class OverloadReason(NamedTuple):
     """How the system failed to serve its load, and what to change."""
 
     reason: str
-    advice: str
+    advice: Advice
 
 
 def why_overloaded(recording: Recording) -> OverloadReason | None:
@@ -78,7 +79,7 @@ def why_overloaded(recording: Recording) -> OverloadReason | None:
     if overloads and overloads[0].is_lasting:
         advice = capacity_advice(recording)
         if recording.faults or "stages" in recording.info.load.load_keys:  # The cause of the overload may be over.
-            advice += " To give it more time to recover, raise `grace`."
+            advice = Advice(f"{advice.text} To give it more time to recover, raise `grace`.")
         return OverloadReason(describe_overloads(recording), advice)
 
     has_default_rate = bool(recording.info.load.default_rate)
@@ -200,7 +201,7 @@ def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
     # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
     if recording.info.subject_kind == "service" and _best_availability(calls) < MIN_AVAILABILITY:
         failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-        return OverloadReason(f"{summary} ({error_text(failure)}).", f"Remove the cause. {rate_advice(recording)}")
+        return OverloadReason(f"{summary} ({error_text(failure)}).", rate_advice(recording).after("Remove the cause."))
     return None
 
 
@@ -261,7 +262,7 @@ def unloaded_latency_s(recording: Recording) -> float | None:
     return max(mean(fastest_ns.values()), 1) / NS_PER_S if fastest_ns else None
 
 
-def rate_advice(recording: Recording) -> str:
+def rate_advice(recording: Recording) -> Advice:
     """Advise a rate that the system can serve, and that is at most half of this run's rate.
 
     We estimate the system's capacity from its fastest answers, because they have not waited in a queue.
@@ -269,7 +270,7 @@ def rate_advice(recording: Recording) -> str:
     info = recording.info
     latency_s = unloaded_latency_s(recording)
     if info.load.is_closed_loop or "stages" in info.load.load_keys:
-        return f"Reduce {load_key(recording)}."
+        return Advice(f"Reduce {load_key(recording)}.")
     if latency_s is None:
         return timeout_advice(recording)
 
@@ -279,5 +280,7 @@ def rate_advice(recording: Recording) -> str:
 
     # With a scenario, the rate counts its iterations, and each of them sends several requests.
     requests_per_iteration = next((learned.request_count for learned in events_of(recording, ScenarioLearned)), 1)
-    default = f"The rate of {info.load.default_rate:g}/s was chaosctl's default. " if info.load.default_rate else ""
-    return f"{default}Set workload.rate = {round_rate(requests_per_s / max(requests_per_iteration, 1)):g}."
+    advice = Advice.to_set({"workload.rate": round_rate(requests_per_s / max(requests_per_iteration, 1))})
+    if info.load.default_rate:
+        return advice.after(f"The rate of {info.load.default_rate:g}/s was chaosctl's default.")
+    return advice

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from chaosctl.analysis.verdict.gravity import by_gravity
 from chaosctl.recording.files.verdict_document import (
+    Advice,
     Anomaly,
     CheckResult,
     ComparedValue,
@@ -27,6 +28,7 @@ from chaosctl.recording.files.verdict_document import (
 )
 
 __all__ = [
+    "Advice",
     "Anomaly",
     "CheckResult",
     "ComparedValue",

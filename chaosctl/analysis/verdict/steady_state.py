@@ -23,12 +23,14 @@ from chaosctl.analysis.facts.transactions import without_lock_conflicts
 from chaosctl.analysis.facts.trials import has_ended_trial
 from chaosctl.analysis.metrics.chance import MIN_STREAKS
 from chaosctl.analysis.verdict.advice import advice_on_failures, capacity_advice, error_text, load_key
+from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
 from chaosctl.analysis.verdict.overload import (
     describe_backlog,
     describe_overloads,
     rate_advice,
     why_fails_without_faults,
 )
+from chaosctl.analysis.verdict.result import Advice
 from chaosctl.faults.row import FaultRow
 from chaosctl.recording.calls import Call, calls_of
 from chaosctl.recording.events import was_emitted
@@ -58,11 +60,11 @@ class _SteadyWindow(NamedTuple):
     """The operations that ended in it, without the refusals that a healthy system also gives."""
 
 
-def why_not_steady(recording: Recording) -> list[str]:
+def why_not_steady(recording: Recording) -> list[CoverageGap]:
     """Return each reason why the system did not work without faults; none if it did."""
     # Look for an overload first, and in all times without faults, because it may not show in the short window.
     if diagnosis := why_fails_without_faults(recording):
-        return [f"{diagnosis.reason} {diagnosis.advice}"]
+        return [_unsteady(diagnosis.reason, diagnosis.advice)]
     applied_faults = [row for row in recording.faults if row.phase == "applied"]
     if not applied_faults:
         return []
@@ -85,13 +87,18 @@ def why_not_steady(recording: Recording) -> list[str]:
     return problems
 
 
-def _overload_in(recording: Recording, window: _SteadyWindow) -> str:
-    """Return a reason with advice if a queue had built up before the first fault, or ""."""
+def _unsteady(reason: str, advice: Advice | None) -> CoverageGap:
+    return CoverageGap("unsteady", reason, advice)
+
+
+def _overload_in(recording: Recording, window: _SteadyWindow) -> CoverageGap | None:
+    """Return a reason with advice if a queue had built up before the first fault, or None."""
     if any(each.start_ns < window.fault_ns and window.start_ns < each.end_ns for each in overloads_of(recording)):
-        return f"{describe_overloads(recording)} That began before the first fault. {capacity_advice(recording)}"
+        reason = f"{describe_overloads(recording)} That began before the first fault."
+        return _unsteady(reason, capacity_advice(recording))
     if backlog := describe_backlog(recording):
-        return f"The load is too high. {backlog} {rate_advice(recording)}"
-    return ""
+        return _unsteady(f"The load is too high. {backlog}", rate_advice(recording))
+    return None
 
 
 def _startup_end_ns(recording: Recording) -> int:
@@ -119,7 +126,7 @@ def _may_hit_startup(recording: Recording, fault: FaultRow) -> bool:
     return fault.time <= IMMEDIATE_FAULT_NS or was_armed or bool(fault.trigger)
 
 
-def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator[str]:
+def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator[CoverageGap]:
     """Yield a reason if operations hung, if too many failed, and if no node led."""
     start_ns, fault_ns, calls = window
     when = f"in the {STEADY_WINDOW_NS // NS_PER_MS} ms before the first fault {at_time(fault_ns)}"
@@ -127,7 +134,7 @@ def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator
 
     # An empty window alone shows nothing: at a low rate, clients may have sent no operation in it.
     if not calls and _has_hung_operation(recording, fault_ns):
-        yield f"No operation finished {when}. {startup_advice}"
+        yield _unsteady(f"No operation finished {when}.", startup_advice)
 
     failures = [call for call in calls if call.outcome != "ok"]
     success_count = len(calls) - len(failures)
@@ -139,21 +146,23 @@ def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator
         if not may_be_starting:
             advice = advice_on_failures(recording, failures) or startup_advice
         if last_failure.error != "net-timeout" and _alternates(calls, last_failure):
-            advice = f"Failures and successes alternate. Reduce {load_key(recording)}, or remove the error's cause."
-        yield f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)}). {advice}"
+            remedy = Advice(f"Reduce {load_key(recording)}, or remove the error's cause.")
+            advice = remedy.after("Failures and successes alternate.")
+        reason = f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)})."
+        yield _unsteady(reason, advice)
 
     needs_leader = recording.info.leader_event is not None
     if needs_leader and not any(leader_sets_between(recording, start_ns, fault_ns - 1)):
-        yield f"There was no leader {when}. {startup_advice}"
+        yield _unsteady(f"There was no leader {when}.", startup_advice)
 
 
-def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[str]:
+def _problems_in_whole_run(recording: Recording, fault_ns: int) -> Iterator[CoverageGap]:
     """Yield a reason if no operation ever succeeded, and if no node ever led."""
     if recording.info.load.has_clients and not any(row.type == "ok" for row in recording.operations):
-        yield f"No operation succeeded in the whole run. {advice_on_failures(recording, calls_of(recording))}".strip()
+        yield _unsteady("No operation succeeded in the whole run.", advice_on_failures(recording, calls_of(recording)))
     leader_event = recording.info.leader_event
     if leader_event is not None and not was_emitted(recording, leader_event):
-        yield f"No node became leader in the whole run. {_startup_advice(recording, fault_ns)}"
+        yield _unsteady("No node became leader in the whole run.", _startup_advice(recording, fault_ns))
 
 
 def _without_healthy_refusals(calls: list[Call]) -> list[Call]:
@@ -193,11 +202,11 @@ def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
     )
 
 
-def _startup_advice(recording: Recording, fault_ns: int) -> str:
+def _startup_advice(recording: Recording, fault_ns: int) -> Advice:
     """Advise how to let the system become steady before the first fault."""
     if recording.info.setup.waits_for_recovery:
         # chaosctl may have chosen the faults itself, so the experiment may have no `at` that the user could raise.
-        return f"Reduce {load_key(recording)}, or let `ready` succeed only when the node can serve requests."
+        return Advice(f"Reduce {load_key(recording)}, or let `ready` succeed only when the node can serve requests.")
     # Double the time before the fault, wait at least for the first success, and add a second for the window.
     later_s = ceil(max(2 * fault_ns, _startup_end_ns(recording)) / NS_PER_S) + 1
-    return f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.'
+    return Advice(f'Add {later_s - fault_ns // NS_PER_S} s to "duration" and to "at" of each fault.')

@@ -16,6 +16,7 @@ from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.streaks import pause_within
 from chaosctl.analysis.verdict.idle_machine_bounds import slice_of
 from chaosctl.analysis.verdict.overload import LOAD_SHARE, unloaded_latency_s
+from chaosctl.analysis.verdict.result import Advice
 from chaosctl.experiment.model import Threshold
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
@@ -38,7 +39,7 @@ class WideBounds(NamedTuple):
     """Why two bounds leave a threshold undecided, and what to change."""
 
     why: str
-    advice: str
+    advice: Advice
 
 
 def explain_wide_bounds(
@@ -62,17 +63,18 @@ def explain_wide_bounds(
             return explanation
 
     if threshold.max == 0:
-        advice = "No rate can prove a time of 0, so set `max` to the longest that you would accept."
+        advice = Advice("No rate can prove a time of 0, so set `max` to the longest that you would accept.")
     elif threshold.min == 0 and threshold.strict and not low_s:
-        advice = "No rate can tell a very short time from 0, so set `min` to the shortest that you expect."
+        advice = Advice("No rate can tell a very short time from 0, so set `min` to the shortest that you expect.")
     elif rate := _deciding_rate(threshold, measured, recording):
-        advice = f"Set workload.rate = {round_rate(rate):g}."
+        advice = Advice.to_set({"workload.rate": round_rate(rate)})
     else:
-        advice = f"{other_limit}, because a rate that decides this one might overload the system."
+        advice = Advice(f"{other_limit}, because a rate that decides this one might overload the system.")
     if not measured.bound_f:
         return WideBounds(f"Too few requests to tell: {lasted}.", advice)
     if main_f := _main_kind_that_meets(threshold, measured, metrics, demand):
-        advice += f' Or, if only "{main_f}" matters, add "for {main_f}" after the limit, which this run would meet.'
+        other = f'Or, if only "{main_f}" matters, add "for {main_f}" after the limit, which this run would meet.'
+        advice = Advice(f"{advice.text} {other}", advice.settings)
     return WideBounds(f'Too few "{measured.bound_f}" requests to tell: {lasted}.', advice)
 
 
@@ -99,7 +101,7 @@ def _what_no_rate_cures(
                     f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s, "
                     f"so chaosctl cannot tell whether the system was up: {lasted}."
                 )
-                return WideBounds(why, "A higher rate would not fill that pause, so remove it from the load.")
+                return WideBounds(why, Advice("A higher rate would not fill that pause, so remove it from the load."))
         if success := _first_success_sent_in(estimate, demand):
             _, proven_until_ns = estimate.at_least
             waited_s = (estimate.latest_end_ns - max(success.sent_ns, proven_until_ns)) / NS_PER_S
@@ -108,7 +110,7 @@ def _what_no_rate_cures(
                     f"Slow responses leave this undecided: {lasted}. One took {success.elapsed_ns / NS_PER_S:.2f} s, "
                     "and a client cannot tell whether the system was down or only slow in that time."
                 )
-                advice = f"{other_limit}, or set it on latency-max instead. A higher rate will not help."
+                advice = Advice(f"{other_limit}, or set it on latency-max instead. A higher rate will not help.")
                 return WideBounds(why, advice)
     return None
 

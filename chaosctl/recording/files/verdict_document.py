@@ -11,9 +11,9 @@ Operations are identified by the `index` of their rows in history.jsonl.
 
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum, StrEnum
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -41,6 +41,32 @@ class Verdict(StrEnum):
             if verdict in verdicts:
                 return verdict
         return cls.PASS
+
+
+class Advice(NamedTuple):
+    """What the user can change to decide an unknown result."""
+
+    text: str
+    settings: tuple[str, ...] = ()
+    """The arguments of `--set` that do what `text` says, such as "workload.rate=63". Empty if none can."""
+
+    @classmethod
+    def to_set(cls, values: Mapping[str, str | float]) -> "Advice":
+        """Return the advice to give these keys of the experiment file these values."""
+        assignments = []
+        settings = []
+        for key, value in values.items():
+            if isinstance(value, str):
+                assignments.append(f'{key} = "{value}"')
+                settings.append(f"{key}={value}")
+            else:
+                assignments.append(f"{key} = {value:g}")
+                settings.append(f"{key}={value:g}")
+        return cls(f"Set {' and '.join(assignments)}.", tuple(settings))
+
+    def after(self, sentence: str) -> "Advice":
+        """Return this advice with a sentence before it."""
+        return Advice(f"{sentence} {self.text}", self.settings)
 
 
 # The result of one check.
@@ -273,6 +299,8 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The effect of a busy machine, if that is why the result is unknown."""
     why_without_advice: str = ""
     """If `why` ends with advice: the text before it."""
+    settings: tuple[str, ...] = ()
+    """The arguments of `--set` that follow this advice."""
 
     # What reports need to know about the impact.
     damage: tuple[Damage, ...] = ()
@@ -304,10 +332,11 @@ class CheckResult(msgspec.Struct, frozen=True):
         """Return this finding with a table of the expected and the actual data."""
         return msgspec.structs.replace(self, comparison=ComparedData(title, rows))
 
-    def with_advice(self, advice: str) -> "CheckResult":
+    def with_advice(self, advice: Advice | str) -> "CheckResult":
         """Return this result with advice at the end of `why`, such as the setting that would decide the check."""
+        text, settings = Advice(advice) if isinstance(advice, str) else advice
         reason = self.why_without_advice or self.why
-        return msgspec.structs.replace(self, why=f"{self.why} {advice}", why_without_advice=reason)
+        return msgspec.structs.replace(self, why=f"{self.why} {text}", why_without_advice=reason, settings=settings)
 
 
 # The result of the whole run.
@@ -338,6 +367,8 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     why: str = ""
     why_without_advice: str = ""
     """If `why` ends with advice: the text before it."""
+    settings: tuple[str, ...] = ()
+    """The arguments of `--set` that follow this advice."""
     unanswered: str = ""
     """For a latency: how the failed operations were counted, if there were any."""
     evidence: list[Evidence] = []
@@ -349,10 +380,11 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     disturbance: str = ""
     """The effect of a busy machine, if that is why the result is unknown."""
 
-    def add_advice(self, advice: str) -> None:
+    def add_advice(self, advice: Advice) -> None:
         """Append to `why` what the user can change to get a result."""
         self.why_without_advice = self.why
-        self.why = f"{self.why} {advice}"
+        self.why = f"{self.why} {advice.text}"
+        self.settings = advice.settings
 
 
 class VerdictDocument(msgspec.Struct, kw_only=True):
@@ -366,6 +398,8 @@ class VerdictDocument(msgspec.Struct, kw_only=True):
     why: str = ""
     why_without_advice: str = ""
     """For an unknown verdict: the reason alone, without what to change or what was expected."""
+    settings: tuple[str, ...] = ()
+    """For an unknown verdict: the arguments of `--set` that should decide it. Empty if no setting would."""
     cause: str = ""
     """What `why` is about. It is empty for a pass.
 

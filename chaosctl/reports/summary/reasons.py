@@ -91,8 +91,8 @@ def doubts_of(run: StoredRun) -> Iterator[str]:
     if not reasons_cover_overload and not recording.is_interrupted:
         yield describe_overloads(recording)
 
-    # If timeouts are too short for the network, a lack of progress is unknown, with `timeout_advice` as its reason.
-    reasons_name_timeouts = verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_advice
+    # If timeouts are too short for the network, a lack of progress is unknown, with `timeout_reason` as its reason.
+    reasons_name_timeouts = verdict.verdict == "unknown" and info.timing.short_timeouts and info.timing.timeout_reason
     if not reasons_name_timeouts:
         yield info.timing.timeout_warning
     if verdict.verdict == "pass":

@@ -1,6 +1,6 @@
 """Advice works when followed: each test provokes an unknown result, does what its reason says, and gets a result.
 
-`follow` knows only the words of the advice, as a user does. It fails on advice that it cannot read.
+`follow` takes the verdict's settings, or else the words of its advice. It fails on advice that it cannot read.
 """
 
 import re
@@ -13,16 +13,18 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import as_written
 from chaosctl.experiment.values import toml_text
+from chaosctl.recording.files.verdict_document import VerdictDocument
 from tests.patterns.runs import transfer, with_faults, with_script
 
 MAX_ROUNDS = 2
 """One piece of advice may uncover the next problem."""
 
 
-def follow(why: str, experiment: Experiment) -> list[str]:
+def follow(verdict: VerdictDocument, experiment: Experiment) -> list[str]:
     """Return the overrides that do what a reason advises."""
-    if settings := re.search(r"\b[Ss]et (.+ = .+)\.", why):
-        return [f"{key}={value}" for key, value in re.findall(r'([\w.]+) = ("[^"]+"|\d+)', settings[1])]
+    if verdict.settings:
+        return list(verdict.settings)
+    why = verdict.why
     if later := re.search(r'Add (\d+) s to "duration" and to "at" of each fault', why):
         shift_s = int(later[1])
         starts = [f"faults[{number}].at={fault.at.low + shift_s}s" for number, fault in enumerate(experiment.faults)]
@@ -122,7 +124,7 @@ def run_after_advice(simulate, experiment, *overrides):
     run = simulate(experiment, seed=1, overrides=list(overrides))
     assert run.verdict == "unknown"
     for _ in range(MAX_ROUNDS):
-        overrides += tuple(follow(run.finished.verdict.why, run.finished.plan.experiment))
+        overrides += tuple(follow(run.finished.verdict, run.finished.plan.experiment))
         run = simulate(experiment, seed=1, overrides=list(overrides))
         if run.verdict != "unknown":
             break

@@ -17,7 +17,8 @@ REMOVE_ERROR = "Remove the cause of the error crash."
 
 def on_failures(run):
     recording = run.recording()
-    return advice.advice_on_failures(recording, calls_of(recording))
+    advised = advice.advice_on_failures(recording, calls_of(recording))
+    return advised.text if advised else ""
 
 
 @pytest.mark.parametrize(
@@ -34,7 +35,7 @@ def on_failures(run):
 )
 def test_advice_aims_for_200_responses(successes, errors, f, expected):
     recording = RecordingBuilder().calls(successes).calls(errors, ERROR).recording()
-    assert advice.advice_for_more_operations(recording, f).startswith(expected)
+    assert advice.advice_for_more_operations(recording, f).text.startswith(expected)
 
 
 @pytest.mark.parametrize(
@@ -64,14 +65,14 @@ def test_the_most_common_failure_decides_and_a_correct_rejection_is_none():
     [("", 2, '"10s"'), ("", 0.01, '"1s"'), (cpu_used(0, 100, "n2", dropped=1), 2, "n2 was overloaded. Reduce")],
 )
 def test_a_timeout_grows_fivefold_and_to_the_default_unless_a_node_is_overloaded(events, timeout_s, expected):
-    assert expected in advice.timeout_advice(RecordingBuilder(events, timeout=timeout_s).recording())
+    assert expected in advice.timeout_advice(RecordingBuilder(events, timeout=timeout_s).recording()).text
 
 
 @pytest.mark.parametrize(("waited_ms", "settle", "recovery"), [(1, '"4s"', '"1s"'), (3000, '"12s"', '"12s"')])
 def test_a_wait_grows_fourfold_from_a_useful_minimum(waited_ms, settle, recovery):
     run = RecordingBuilder(workload="set").calls(1).calls(1, from_ms=10_000 + waited_ms, final=True)
     assert advice.still_settling(run.recording(), "Busy.").why == f"Busy. Set settle = {settle}."
-    assert recovery in advice.longer_recovery_advice(waited_ms * MS)
+    assert recovery in advice.longer_recovery_advice(waited_ms * MS).text
 
 
 @pytest.mark.parametrize(

@@ -33,5 +33,5 @@ def test_failures_between_successes_get_no_advice_to_wait():
     run = RecordingBuilder().fault(1000, 2000)
     for at_ms in range(0, 1000, 20):
         run.call("write", at_ms, at_ms + 10, "ok" if at_ms % 60 else "fail:temporarily-unavailable")
-    [why] = why_not_steady(run.recording())
+    [why] = [gap.text for gap in why_not_steady(run.recording())]
     assert "Reduce workload." in why

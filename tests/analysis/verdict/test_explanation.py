@@ -6,14 +6,14 @@ from chaosctl.analysis.verdict.explanation import VerdictGrounds, VerdictReason,
 from chaosctl.analysis.verdict.inconclusive_reason import BUSY_MACHINE, CoverageGap
 from chaosctl.analysis.verdict.liveness import as_suspected
 from chaosctl.analysis.verdict.overload import OVERLOADED
-from chaosctl.analysis.verdict.result import Verdict, passed, untested, violated
+from chaosctl.analysis.verdict.result import Advice, Verdict, passed, untested, violated
 from chaosctl.experiment.model import ExpectTable
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from tests.analysis.checks.recording_builder import RecordingBuilder
 
 UNTESTED = untested("No read.").with_advice("Read.")
 SUSPECTED = as_suspected(violated("Late."), "Too short.")
-IDLE = CoverageGap("idle", "No load.", "Send.")
+IDLE = CoverageGap("idle", "No load.", Advice("Send."))
 OVERLOAD = CoverageGap(OVERLOADED, "Too much.")
 BUSY = CoverageGap(BUSY_MACHINE, "Busy.")
 
@@ -46,7 +46,7 @@ def test_only_an_overload_comes_before_a_suspected_bug():
 
 @pytest.mark.parametrize(("is_complete", "cause"), [(True, "short-timeouts"), (False, "idle")])
 def test_short_timeouts_explain_a_complete_run_first(is_complete, cause):
-    run = RecordingBuilder(timeout_advice="Raise the timeouts.")
+    run = RecordingBuilder(timeout_reason="Too short.", advised_timeouts={"wait": "1s"})
     run.complete = is_complete
     assert explained(Verdict.UNKNOWN, UNTESTED, [IDLE], run=run).cause == cause
 

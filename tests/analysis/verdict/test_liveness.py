@@ -96,7 +96,7 @@ def test_a_node_that_is_down_gets_time_to_restart_and_to_catch_up(needs, grace_s
 
 @pytest.mark.parametrize(("short_timeouts", "verdict"), [((), "fail"), (("heartbeat_interval",), "unknown")])
 def test_timeouts_that_are_too_short_explain_missing_progress(short_timeouts, verdict):
-    assert decided(RecordingBuilder(short_timeouts=short_timeouts, timeout_advice="Raise it.")).result == verdict
+    assert decided(RecordingBuilder(short_timeouts=short_timeouts, advised_timeouts={"wait": "1s"})).result == verdict
 
 
 @pytest.mark.parametrize(

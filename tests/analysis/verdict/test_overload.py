@@ -14,12 +14,12 @@ BURST = cpu_used(100, 200, dropped=3)
 
 def overloaded(run):
     why = overload.why_overloaded(run.recording())
-    return [" ".join(why)] if why else []
+    return [f"{why.reason} {why.advice.text}"] if why else []
 
 
 def failed_when_calm(run):
     why = overload.why_fails_without_faults(run.recording())
-    return [" ".join(why)] if why else []
+    return [f"{why.reason} {why.advice.text}"] if why else []
 
 
 def service(events=""):
@@ -176,14 +176,14 @@ def test_a_fault_that_empties_a_queue_does_not_hide_it(fault_ms, reason):
 )
 def test_the_advised_rate_is_at_most_40_percent_of_capacity_and_half_the_old_rate(events, info, fastest_ms, advice):
     run = RecordingBuilder(events, **info).calls(1, took_ms=fastest_ms).calls(18, took_ms=900).calls(1, ERROR)
-    assert overload.rate_advice(run.recording()) == advice
+    assert overload.rate_advice(run.recording()).text == advice
 
 
 def test_a_response_of_the_warm_up_tells_the_capacity():
     recording = RecordingBuilder().call("write", 0, 0).calls(20, TIMEOUT).recording()
     request, response, *_ = recording.operations
     request.waited, response.waited = 800 * MS, 300 * MS
-    assert overload.rate_advice(recording) == "Set workload.rate = 0.8."
+    assert overload.rate_advice(recording).text == "Set workload.rate = 0.8."
 
 
 def test_neither_errors_nor_other_kinds_of_operation_hide_a_queue():

@@ -17,7 +17,8 @@ def started(events="", **info):
 
 
 def reasons(run, fault_ms=1000):
-    return why_not_steady(run.fault(fault_ms, 6000, occurrence=0).fault(7000, 8000).recording())
+    recording = run.fault(fault_ms, 6000, occurrence=0).fault(7000, 8000).recording()
+    return [gap.text for gap in why_not_steady(recording)]
 
 
 @pytest.mark.parametrize(

@@ -70,7 +70,7 @@ def test_a_reason_gives_the_value_without_rounding_a_ratio_up(value, unit, keys,
 def test_a_lower_bound_is_marked_and_only_timeouts_call_for_a_longer_timeout(extra, maximum, start):
     why = judged(between(2, 2, at_least=True, **extra), max=maximum).why
     assert why.startswith(start)
-    assert ("raise `timeout`" in why) == ("timed_out" in extra)
+    assert ("set workload.timeout" in why) == ("timed_out" in extra)
 
 
 @pytest.mark.parametrize("selection", [{"region": "eu"}, {"fault": "split"}])

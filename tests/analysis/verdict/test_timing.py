@@ -87,7 +87,7 @@ def test_timing_never_turns_a_failure_into_a_pass(shipped, name):
     plan, recording, verdict = plan_of(text_of(name)), shipped.recording, shipped.verdict
     variants = [
         with_info(recording, grace=0.0),
-        with_info(recording, timeout_advice="Set wait.", short_timeouts=("wait",)),
+        with_info(recording, advised_timeouts={"wait": "1s"}, short_timeouts=("wait",)),
         with_machine_delay(recording, start_ns=recording.info.load_end_ns, length_ns=NS_PER_S),
     ]
 

@@ -17,6 +17,8 @@ through n1 still time out then:
 
 from statistics import median
 
+from msgspec.structs import replace
+
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.overloads import overloads_of
 from chaosctl.analysis.facts.phases import Phases
@@ -25,10 +27,11 @@ from chaosctl.analysis.verdict.advice import (
     SLOW_SYSTEM_HEADROOM,
     load_key,
     longer_recovery_advice,
+    short_timeouts_gap,
     timeout_advice,
 )
 from chaosctl.analysis.verdict.liveness import as_suspected, why_no_spare_capacity
-from chaosctl.analysis.verdict.result import CheckResult, Evidence, overdue, untested
+from chaosctl.analysis.verdict.result import Advice, CheckResult, Evidence, overdue, untested
 from chaosctl.recording.calls import calls_of
 from chaosctl.recording.event_types.runner import NotRecovered, ProgramsRestarted, UnavailableOperation
 from chaosctl.recording.events import events_of
@@ -61,7 +64,7 @@ def find_outage(recording: Recording) -> CheckResult | None:
     ]
 
     advice = (
-        why_no_spare_capacity(recording, outage.until_ns)
+        _capacity_advice(recording, outage)
         or _damage_advice(recording, outage)
         or _tight_timeout_advice(recording)
         or _overload_advice(recording)
@@ -77,15 +80,15 @@ def find_outage(recording: Recording) -> CheckResult | None:
         result = untested(why, *evidence)
         return result.with_advice(longer_recovery_advice(outage.timeout_ns)) if may_need_longer else result
     if _always_timed_out(recording, worst):
-        return as_suspected(untested(why, *evidence), recording.info.timing.timeout_advice or timeout_advice(recording))
+        return _suspected_for_timeouts(untested(why, *evidence), recording)
     if _may_have_lost_each_attempt(recording, outage, worst):
-        advice = f"The network may have dropped every attempt. {longer_recovery_advice(outage.timeout_ns)}"
-        return as_suspected(untested(why, *evidence), advice)
+        reason = "The network may have dropped every attempt."
+        return as_suspected(untested(why, *evidence), reason, longer_recovery_advice(outage.timeout_ns))
 
     # A slow recovery shows as errors or silence ("fails"), or as an election that goes on ("unsettled"). A node that
     # keeps refusing or exiting gets no advice to wait.
     if may_need_longer and worst.symptom in ("fails", "unsettled"):
-        why += f" {longer_recovery_advice(outage.timeout_ns)}"
+        why += f" {longer_recovery_advice(outage.timeout_ns).text}"
     return overdue(
         why,
         *evidence,
@@ -101,13 +104,24 @@ def find_outage(recording: Recording) -> CheckResult | None:
 # Signs that even a healthy system could not have served the clients.
 
 
+def _suspected_for_timeouts(result: CheckResult, recording: Recording) -> CheckResult:
+    if gap := short_timeouts_gap(recording):
+        return as_suspected(result, gap.reason, gap.advice)
+    return replace(result, is_suspected=True).with_advice(timeout_advice(recording))
+
+
+def _capacity_advice(recording: Recording, outage: NotRecovered) -> Advice | None:
+    overload = why_no_spare_capacity(recording, outage.until_ns)
+    return Advice(overload.text, overload.settings) if overload else None
+
+
 def _damage_advice(recording: Recording, outage: NotRecovered) -> str | None:
     if "no-failover" in recording.info.contract.promises and damaged_nodes(recording, outage.until_ns):
         return 'With promise = "no-failover", the others may depend on the corrupted node. Corrupt a follower instead.'
     return None
 
 
-def _tight_timeout_advice(recording: Recording) -> str | None:
+def _tight_timeout_advice(recording: Recording) -> Advice | None:
     """Return advice if a usual answer takes more than half of the clients' timeout.
 
     The slower answers then miss the timeout, so many operations fail even without a fault.
@@ -123,7 +137,8 @@ def _tight_timeout_advice(recording: Recording) -> str | None:
     timeout_ms = recording.info.timeout * 1000
     if usual_ms <= timeout_ms / 2:
         return None
-    return f'Typical latency was {usual_ms:.0f} ms. Set workload.timeout = "{SLOW_SYSTEM_HEADROOM * usual_ms:.0f}ms".'
+    advice = Advice.to_set({"workload.timeout": f"{SLOW_SYSTEM_HEADROOM * usual_ms:.0f}ms"})
+    return advice.after(f"Typical latency was {usual_ms:.0f} ms.")
 
 
 def _overload_advice(recording: Recording) -> str | None:

@@ -32,6 +32,7 @@ from chaosctl.analysis.facts.deliveries import (
 from chaosctl.analysis.facts.transactions import settled_by_ns
 from chaosctl.analysis.verdict.liveness import time_advice
 from chaosctl.analysis.verdict.result import (
+    Advice,
     Anomaly,
     CheckResult,
     Damage,
@@ -157,10 +158,10 @@ class NoLostMessages:
         )
 
 
-def _held_message_advice(recording: Recording) -> str:
+def _held_message_advice(recording: Recording) -> Advice:
     """Say how to change the experiment, so that the broker can deliver the messages that it still holds."""
     if dead_letters(recording):
-        return REDELIVER_ADVICE  # More time does not help a dead letter.
+        return Advice(REDELIVER_ADVICE)  # More time does not help a dead letter.
     # We cannot know how long the delivery will take. This grace period was too short, so suggest twice as much.
     # If it was even shorter than the time that the system may need to recover from a fault, double that time instead.
     return time_advice({"grace": 2 * max(recording.info.grace, recording.info.timing.recovery)})
