@@ -1,12 +1,12 @@
 """An ordinary file gets a verdict, and a recount from the history agrees with it."""
 
 import json
-import re
 from pathlib import Path
 
 import pytest
 
 import chaosctl
+from chaosctl.experiment.toml.overrides import apply_overrides
 from chaosctl.experiment.values import toml_text
 from tests.analysis.natural_files import natural_file
 from tests.analysis.recount import History
@@ -16,18 +16,10 @@ pytestmark = pytest.mark.thorough
 ROUNDING = 0.002
 
 
-def run_file(file):
+def run_file(file, settings=()):
+    apply_overrides(file, settings)
     Path("e.toml").write_text("".join(f"{key} = {toml_text(value)}\n" for key, value in file.items()))
     return chaosctl.run("e.toml", simulate=True, results="results")
-
-
-def after_advice(file, why):
-    """Return the file with the change that the reason of an undecided downtime advises."""
-    if rate := re.search(r"Set workload.rate = ([\d.]*\d)", why):
-        return file | {"workload": file["workload"] | {"rate": float(rate[1])}}
-    limit = re.search(r"Raise the limit above (\S+) s", why)
-    assert limit, f"no advice in: {why}"
-    return file | {"expect": {"thresholds": [f"downtime <= {limit[1]}s"]}}
 
 
 @pytest.mark.rows(ci=4)
@@ -55,11 +47,12 @@ def test_a_recount_agrees_with_the_numbers_and_the_verdicts(number):
         "availability": (history.availability(),) * 2,
         "latency-p99": (low_ms, high_ms),
     }
-    for threshold in json.loads((run.folder / "verdict.json").read_text("utf-8"))["thresholds"]:
+    verdict = json.loads((run.folder / "verdict.json").read_text("utf-8"))
+    for threshold in verdict["thresholds"]:
         low, high = ranges[threshold["metric"]]
         may_pass = high >= threshold["min"] - 0.01 if threshold["min"] else low <= threshold["max"]
         may_fail = low < threshold["min"] + 0.01 if threshold["min"] else high >= threshold["max"]
         assert {"pass": may_pass, "fail": may_fail, "unknown": threshold["metric"] == "downtime"}[threshold["result"]]
 
-    if run.verdict == "unknown":
-        assert run_file(after_advice(file, run.why)).verdict != "unknown"
+    if settings := verdict["settings"]:
+        assert run_file(file, settings).verdict != "unknown"

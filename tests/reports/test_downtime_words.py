@@ -65,11 +65,9 @@ def test_an_isolated_minority_is_not_said_to_lose_only_one_kind_of_operation(see
     assert re.search(r"[45]\.\d\d s for the clients of n\d and n\d", text), text
 
 
-def test_a_rare_kind_that_widens_the_bound_is_named_and_the_advised_threshold_passes():
+def test_a_rare_kind_that_widens_the_bound_is_named():
     text = screen(RARE_WRITES, "downtime < 1700ms", seed=8)
     assert 'Too few "write" requests' in text
-    advised = re.search(r'add "(for \w+)" after the limit', text)[1]
-    assert "✓ PASS" in screen(RARE_WRITES, f"downtime < 1700ms {advised}", seed=8)
 
 
 @pytest.mark.parametrize(

@@ -46,6 +46,13 @@ def advice_for_open_decision(row: FaultRow) -> str:
     return f'To test an undecided value, set workload.options.start = "{row.time / NS_PER_S:g}s"'
 
 
+def settings_for_open_decision(row: FaultRow) -> tuple[str, ...]:
+    """Return the arguments of `--set` that follow `advice_for_open_decision`, if a setting is enough."""
+    if row.fault.when or row.fault.after:
+        return ()
+    return (f"workload.options.start={row.time / NS_PER_S:g}s",)
+
+
 def advice_for_chosen_value(start_s: float) -> str:
     """Return how to let a value be chosen before a fault that has met an open decision, without a full stop."""
     if not start_s:  # The proposals cannot begin any earlier.

@@ -12,10 +12,12 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.facts.chosen_values import (
     advice_for_open_decision,
     lacks_ballot_after_disk_loss,
+    settings_for_open_decision,
     was_chosen_before,
 )
 from chaosctl.analysis.facts.node_lifetimes import nodes_down_at
 from chaosctl.analysis.verdict.inconclusive_reason import CoverageGap
+from chaosctl.analysis.verdict.result import Advice
 from chaosctl.experiment.fault_table import POWER_CUT
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.node_faults import Crash, Disk
@@ -26,12 +28,19 @@ from chaosctl.recording.events import events_of, was_emitted
 from chaosctl.recording.recording import Recording
 
 MISSED_CALLS = {
-    "slow": "chaosctl saw no fsync by its target meanwhile, and cannot see those through io_submit or io_uring. "
-    "If it uses neither, let the fault last longer, send writes, or check that the program fsyncs its data",
-    "fsync-error": "chaosctl saw no fsync in {data} meanwhile, and cannot see those through io_submit or io_uring. "
-    "If its target uses neither, let the fault last longer, send writes, or check that it fsyncs its data there",
-    "full": "chaosctl saw no write in {data} meanwhile, and cannot see those through mmap, io_submit or io_uring. "
-    "If its target uses none of these, let the fault last longer, send writes, or check that it keeps its data there",
+    "slow": (
+        "chaosctl saw no fsync by its target meanwhile, and cannot see those through io_submit or io_uring",
+        "If it uses neither, let the fault last longer, send writes, or check that the program fsyncs its data",
+    ),
+    "fsync-error": (
+        "chaosctl saw no fsync in {data} meanwhile, and cannot see those through io_submit or io_uring",
+        "If its target uses neither, let the fault last longer, send writes, or check that it fsyncs its data there",
+    ),
+    "full": (
+        "chaosctl saw no write in {data} meanwhile, and cannot see those through mmap, io_submit or io_uring",
+        "If its target uses none of these, let the fault last longer, send writes, or check that it keeps its data "
+        "there",
+    ),
 }
 """Why a disk fault had no effect, and what to do, by its mode."""
 
@@ -52,6 +61,11 @@ class _FaultHistory:
         self.missed_starts = [MissedStart(row.why, row.advice) for row in rows if row.phase == "never" and row.why]
         self.had_effect = any(row.touched for row in rows if row.phase == "healed")
 
+    def gap(self, why: str, advice: str = "", settings: tuple[str, ...] = ()) -> CoverageGap:
+        """Return that the fault had no effect. `why` continues its name, and neither text has a full stop."""
+        remedy = Advice(f"{advice}.", settings) if advice else None
+        return CoverageGap(f"no-effect/{self.name}", f'Fault "{self.name}" {why}.', remedy)
+
 
 def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
@@ -62,21 +76,22 @@ def gaps_of_ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     if not recording.info.sees_messages and applied and not any_effect and not has_exact_advice:
         # The nodes may share their state in a way that no partition cuts, so we advise a crash instead. A disk fault
         # has more exact advice, in MISSED_CALLS, and so has a fault on one port.
-        text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
-        yield CoverageGap("no-effect", text)
+        why = "The faults had no effect: they affected no node and no connection."
+        yield CoverageGap("no-effect", why, Advice('Add a fault with kind = "crash".'))
         return
 
     for name, history in _tried_faults(recording).items():
         if not history.starts:
-            yield CoverageGap(f"not-started/{name}", _describe_missed_start(recording, history))
-        elif why := _describe_missed_effect(recording, history, needs_disk_calls=name in disk_faults):
-            yield CoverageGap(f"no-effect/{name}", why)
+            yield _missed_start(recording, history)
+        elif gap := _missed_effect(recording, history, needs_disk_calls=name in disk_faults):
+            yield gap
 
     # A user's pattern may report no ballots at all. Then only the response of its restarted proposer is checked.
     reports_ballots = was_emitted(recording, "promised") and was_emitted(recording, "proposed")
     if reports_ballots and lacks_ballot_after_disk_loss(recording):
         why = "No ballot ran after a node had lost its data, so nothing shows that the chosen value survived."
-        yield CoverageGap("no-ballot", f"{why} Let a proposer that has restarted run a ballot before it responds.")
+        advice = Advice("Let a proposer that has restarted run a ballot before it responds.")
+        yield CoverageGap("no-ballot", why, advice)
 
 
 def _tried_faults(recording: Recording) -> dict[str, _FaultHistory]:
@@ -90,42 +105,44 @@ def _tried_faults(recording: Recording) -> dict[str, _FaultHistory]:
     return {name: _FaultHistory(rows) for name, rows in rows_by_fault.items()}
 
 
-def _describe_missed_start(recording: Recording, history: _FaultHistory) -> str:
+def _missed_start(recording: Recording, history: _FaultHistory) -> CoverageGap:
     """Return why a fault never started, with advice unless the run was cut short."""
     missed = history.missed_starts[0] if history.missed_starts else MissedStart("its start time was never reached")
-    text = f'Fault "{history.name}" did not start: {missed.why}.'
-    if not recording.complete:
-        return text
-    advice = missed.advice or "Change its time or target"
-    return f"{text} {advice}."
+    why = f'Fault "{history.name}" did not start: {missed.why}.'
+    advice = Advice(f"{missed.advice or 'Change its time or target'}.")
+    return CoverageGap(f"not-started/{history.name}", why, advice if recording.complete else None)
 
 
-def _describe_missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_calls: bool) -> str | None:
+def _missed_effect(recording: Recording, history: _FaultHistory, *, needs_disk_calls: bool) -> CoverageGap | None:
     """Return why a fault that started has tested nothing, or None if it had an effect or needs none."""
-    name, fault = history.name, history.fault
-    if why := _why_no_damage(recording, history):
-        return f'Fault "{name}" damaged no file{why}.'
+    fault = history.fault
+    if gap := _missed_damage(recording, history):
+        return gap
     if why := _why_nothing_to_lose(recording, history):
-        return f'Fault "{name}" could lose no data: {why}. Let the program keep its files there, or remove `disk`.'
+        return history.gap(f"could lose no data: {why}", "Let the program keep its files there, or remove `disk`")
     if history.had_effect:
         return None
     if isinstance(fault, Disk) and needs_disk_calls:
-        return f'Fault "{name}" had no effect: {MISSED_CALLS[fault.mode]}.'
+        why, advice = MISSED_CALLS[fault.mode]
+        return history.gap(f"had no effect: {why}", advice)
     if _is_excused_from_effect(recording, history):
         return None
-    return f'Fault "{name}" had no effect: {_why_no_effect(recording, history)}.'
+    return _untouched(recording, history)
 
 
-def _why_no_effect(recording: Recording, history: _FaultHistory) -> str:
+def _untouched(recording: Recording, history: _FaultHistory) -> CoverageGap:
     """Return what was seen of a fault that started but touched nothing, with advice only if its kind has some."""
-    start_ns = history.starts[0].time
-    if was_chosen_before(recording, start_ns):
-        aim = advice_for_open_decision(history.starts[0])
-        return f"it began after consensus, when the value was already chosen. {aim}"
+    start = history.starts[0]
+    if was_chosen_before(recording, start.time):
+        why = "had no effect: it began after consensus, when the value was already chosen"
+        if any(row.time < start.time for row in recording.faults if row.phase == "applied"):
+            return history.gap(why, "Test it in a file of its own")  # Later proposals would miss the earlier fault.
+        return history.gap(why, advice_for_open_decision(start), settings_for_open_decision(start))
+    why = "had no effect: it affected no node and no message"
     if advice := history.last_row.why or history.fault.advice_for_effect():
-        return f"it affected no node and no message. {advice}"
-    sent_count = sum(start_ns <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
-    return f"it affected no node and no message, while clients sent {count_text(sent_count, 'operation')}"
+        return history.gap(why, advice)
+    sent_count = sum(start.time <= call.invoked.time <= history.last_row.time for call in calls_of(recording))
+    return history.gap(f"{why}, while clients sent {count_text(sent_count, 'operation')}")
 
 
 def _why_nothing_to_lose(recording: Recording, history: _FaultHistory) -> str:
@@ -136,28 +153,27 @@ def _why_nothing_to_lose(recording: Recording, history: _FaultHistory) -> str:
     return next((event.why for event in events_of(recording, NotTried) if event.fault == history.name), "")
 
 
-def _why_no_damage(recording: Recording, history: _FaultHistory) -> str:
-    """Return why a crash that should damage a file never did so, or "" in any other case.
-
-    The text continues the sentence 'Fault "..." damaged no file', so it begins with punctuation.
-    """
+def _missed_damage(recording: Recording, history: _FaultHistory) -> CoverageGap | None:
+    """Return why a crash that should damage a file never did so, or None in any other case."""
     fault = history.fault
     occurrences = history.occurrences
     if not (isinstance(fault, Crash) and fault.damage):
-        return ""
+        return None
     if any(event.occurrence in occurrences for event in events_of(recording, FileDamaged)):
-        return ""
+        return None
     spared = next((event for event in events_of(recording, NoFileDamaged) if event.occurrence in occurrences), None)
     if spared is None:
-        return ", because its node did not restart"
+        return history.gap("damaged no file, because its node did not restart")
     if spared.reason == "no-minority":
-        return (
-            f": with {spared.node}, more than a minority of the nodes would have been damaged in this run. "
-            "Name the same node in each `target`, or add nodes"
-        )
-    if fault.file != "*":
-        return f': no file of {spared.node} that matches "{fault.file}" had data. Correct `file`, or crash it later'
-    return f": {spared.node} had stored nothing in {{data}}. Let the program keep its files there, or crash it later"
+        why = f"with {spared.node}, more than a minority of the nodes would have been damaged in this run"
+        advice = "Name the same node in each `target`, or add nodes"
+    elif fault.file != "*":
+        why = f'no file of {spared.node} that matches "{fault.file}" had data'
+        advice = "Correct `file`, or crash it later"
+    else:
+        why = f"{spared.node} had stored nothing in {{data}}"
+        advice = "Let the program keep its files there, or crash it later"
+    return history.gap(f"damaged no file: {why}", advice)
 
 
 def _needs_disk_calls(recording: Recording, fault: Fault) -> bool:

@@ -109,7 +109,14 @@ def why_fails_without_faults(recording: Recording) -> OverloadReason | None:
     return _why_calm_calls_failed(recording) or _why_scenario_failed(recording)
 
 
-# The signs of an overload. Each function returns "" or None if its sign is absent.
+# The signs of an overload. Each description is "" or None if its sign is absent.
+
+
+def has_contention(recording: Recording) -> bool:
+    """Return whether requests have waited for each other: for a lock, for a simulated processor, or in a backlog."""
+    calls = workload_calls(recording)
+    has_lock_conflicts = len(without_lock_conflicts(recording, calls)) < len(calls)
+    return has_lock_conflicts or bool(overloads_of(recording) or describe_backlog(recording))
 
 
 def describe_overloads(recording: Recording) -> str:
@@ -201,7 +208,7 @@ def _why_calm_calls_failed(recording: Recording) -> OverloadReason | None:
     # Only a service is ready at time 0. Other nodes may refuse operations because they are still starting.
     if recording.info.subject_kind == "service" and _best_availability(calls) < MIN_AVAILABILITY:
         failure = next((call for call in unserved if call.error != NOT_SENT), unserved[0])
-        return OverloadReason(f"{summary} ({error_text(failure)}).", rate_advice(recording).after("Remove the cause."))
+        return OverloadReason(f"{summary}: {error_text(failure)}.", rate_advice(recording).after("Remove the cause."))
     return None
 
 

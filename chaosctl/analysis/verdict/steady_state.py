@@ -148,7 +148,9 @@ def _problems_in_window(recording: Recording, window: _SteadyWindow) -> Iterator
         if last_failure.error != "net-timeout" and _alternates(calls, last_failure):
             remedy = Advice(f"Reduce {load_key(recording)}, or remove the error's cause.")
             advice = remedy.after("Failures and successes alternate.")
-        reason = f"Only {success_count} of {len(calls)} operations succeeded {when} ({error_text(last_failure)})."
+        if recording.info.load.default_rate and _was_served_earlier(recording, last_failure):
+            advice = rate_advice(recording)  # The start-up was over, and the load is not the user's choice.
+        reason = f"Only {success_count} of {len(calls)} operations succeeded {when}: {error_text(last_failure)}."
         yield _unsteady(reason, advice)
 
     needs_leader = recording.info.leader_event is not None
@@ -192,6 +194,12 @@ def _alternates(calls: list[Call], failure: Call) -> bool:
     streaks = groupby(alike, key=lambda call: call.outcome != "ok")
     failure_streak_count = sum(1 for has_failed, _calls in streaks if has_failed)
     return failure_streak_count >= MIN_STREAKS
+
+
+def _was_served_earlier(recording: Recording, failure: Call) -> bool:
+    """Return whether a node had served this kind of operation before it was sent one that failed."""
+    alike = [call for call in calls_of(recording, failure.invoked.f) if call.node == failure.node]
+    return any(call.outcome == "ok" and call.ended_ns < failure.sent_ns for call in alike)
 
 
 def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:

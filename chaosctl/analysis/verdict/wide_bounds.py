@@ -2,10 +2,9 @@
 
 The upper bound of an outage is a gap between successes (`metrics/gaps.py`). Four things widen it, and a higher rate
 cures only the last two: slow responses, a pause of the load, a rare kind of operation, and too few requests. If no
-rate that the system can carry would do, the limit is finer than clients can measure, and the advice is to move it.
+rate that the system can carry would do, there is no advice: another limit would answer another question.
 """
 
-from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -14,68 +13,55 @@ from chaosctl.analysis.metrics.downtime import recoveries_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.metrics.outages import outages_of
 from chaosctl.analysis.metrics.streaks import pause_within
+from chaosctl.analysis.verdict.advice import EXTENSION_FACTOR
 from chaosctl.analysis.verdict.idle_machine_bounds import slice_of
-from chaosctl.analysis.verdict.overload import LOAD_SHARE, unloaded_latency_s
+from chaosctl.analysis.verdict.overload import LOAD_SHARE, has_contention, unloaded_latency_s
 from chaosctl.analysis.verdict.result import Advice
-from chaosctl.experiment.model import Threshold
+from chaosctl.experiment.model import LOCAL_RATE, Threshold
 from chaosctl.recording.calls import Call
-from chaosctl.recording.files.measurements import MeasuredValue, RunMetrics
+from chaosctl.recording.files.measurements import MeasuredValue
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import total_length_ns
 from chaosctl.support.text import bounds_in_hundredths
 from chaosctl.support.units import NS_PER_S, round_rate
 
 RATE_HEADROOM = 2
-"""We advise a rate only if it is this many times what would just be enough to decide a threshold.
+"""An advised rate is at least this many times what would decide a threshold on average, so it does in 9 runs of 10.
 
-The bounds of a measured time narrow in proportion to the rate, but only on average, and the value moves within them.
+Each bound is off by an interval between random requests. The sum of two such intervals has an Erlang distribution, and
+exceeds twice its mean with a chance of 5 * e ** -4, which is 9 %.
 """
-
-MAX_ADVISED_RATE = 200
-"""Twice the default rate. Far above this, chaosctl itself may fall behind on real processes."""
 
 
 class WideBounds(NamedTuple):
     """Why two bounds leave a threshold undecided, and what to change."""
 
     why: str
-    advice: Advice
+    advice: Advice | None = None
 
 
-def explain_wide_bounds(
-    threshold: Threshold, measured: MeasuredValue, metrics: RunMetrics, recording: Recording
-) -> WideBounds:
+def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> WideBounds:
     """Explain a threshold that lies between the bounds of its `measured` value."""
-    demand = demand_of(recording)
     low_s, high_s = measured.bounds
     at_least, at_most = bounds_in_hundredths(low_s, high_s)
     lasted = f"it lasted between {at_least} and {at_most} s"
     if not measured.value and threshold.metric == "downtime":
         lasted = f"no outage was seen, but one of up to {at_most} s could have gone unnoticed"
 
-    other_limit = f"Raise the limit above {at_most} s"
-    if low_s < threshold.allowed[0]:
-        other_limit = f"Choose a limit that is not between {at_least} and {at_most} s"
-
     if threshold.max:
         too_wide = [each for each in _estimates_behind(threshold, measured, recording) if each.gap_s > threshold.max]
-        if explanation := _what_no_rate_cures(too_wide, threshold.max, lasted, other_limit, demand):
+        if explanation := _what_no_rate_cures(too_wide, threshold.max, lasted, demand_of(recording)):
             return explanation
 
+    advice = None
     if threshold.max == 0:
         advice = Advice("No rate can prove a time of 0, so set `max` to the longest that you would accept.")
     elif threshold.min == 0 and threshold.strict and not low_s:
         advice = Advice("No rate can tell a very short time from 0, so set `min` to the shortest that you expect.")
     elif rate := _deciding_rate(threshold, measured, recording):
         advice = Advice.to_set({"workload.rate": round_rate(rate)})
-    else:
-        advice = Advice(f"{other_limit}, because a rate that decides this one might overload the system.")
-    if not measured.bound_f:
-        return WideBounds(f"Too few requests to tell: {lasted}.", advice)
-    if main_f := _main_kind_that_meets(threshold, measured, metrics, demand):
-        other = f'Or, if only "{main_f}" matters, add "for {main_f}" after the limit, which this run would meet.'
-        advice = Advice(f"{advice.text} {other}", advice.settings)
-    return WideBounds(f'Too few "{measured.bound_f}" requests to tell: {lasted}.', advice)
+    requests = f'"{measured.bound_f}" requests' if measured.bound_f else "requests"
+    return WideBounds(f"Too few {requests} to tell: {lasted}.", advice)
 
 
 def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> list[OutageEstimate]:
@@ -89,7 +75,7 @@ def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: 
 
 
 def _what_no_rate_cures(
-    too_wide: Sequence[OutageEstimate], limit_s: float, lasted: str, other_limit: str, demand: Demand
+    too_wide: Sequence[OutageEstimate], limit_s: float, lasted: str, demand: Demand
 ) -> WideBounds | None:
     """Return an explanation if a pause of the load or a slow response keeps one of these gaps above the limit."""
     for estimate in too_wide:
@@ -97,21 +83,13 @@ def _what_no_rate_cures(
         if pause := pause_within(estimate.at_most, demand, len(demand.calls)):
             start_ns, end_ns = pause
             if proven_s + (end_ns - start_ns) / NS_PER_S > limit_s:
-                why = (
-                    f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s, "
-                    f"so chaosctl cannot tell whether the system was up: {lasted}."
-                )
+                why = f"No request was sent from {start_ns / NS_PER_S:.2f} to {end_ns / NS_PER_S:.2f} s: {lasted}."
                 return WideBounds(why, Advice("A higher rate would not fill that pause, so remove it from the load."))
         if success := _first_success_sent_in(estimate, demand):
             _, proven_until_ns = estimate.at_least
             waited_s = (estimate.latest_end_ns - max(success.sent_ns, proven_until_ns)) / NS_PER_S
             if proven_s + waited_s > limit_s:
-                why = (
-                    f"Slow responses leave this undecided: {lasted}. One took {success.elapsed_ns / NS_PER_S:.2f} s, "
-                    "and a client cannot tell whether the system was down or only slow in that time."
-                )
-                advice = Advice(f"{other_limit}, or set it on latency-max instead. A higher rate will not help.")
-                return WideBounds(why, advice)
+                return WideBounds(f"Slow responses leave this undecided: {lasted}.")
     return None
 
 
@@ -125,23 +103,8 @@ def _first_success_sent_in(estimate: OutageEstimate, demand: Demand) -> Call | N
     return None
 
 
-def _main_kind_that_meets(threshold: Threshold, measured: MeasuredValue, metrics: RunMetrics, demand: Demand) -> str:
-    """Return the most frequent kind of operation if the threshold would pass for this kind alone, or else ""."""
-    [(main_f, _count)] = Counter(call.invoked.f for call in demand.calls).most_common(1)
-    wanted = slice_of(measured)._replace(f=main_f)
-    minimum, maximum = threshold.allowed
-    for value in metrics.values_of(threshold.metric):
-        if slice_of(value) == wanted and value.fault == measured.fault and not value.is_lower_bound:
-            low_s, high_s = value.bounds
-            return main_f if minimum <= low_s and high_s <= maximum else ""
-    return ""
-
-
 def _deciding_rate(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> float | None:
-    """Return the highest rate that the system can carry, if the bounds would then no longer reach the threshold.
-
-    We trust it to carry what it could serve one request at a time, as `overload.py` does.
-    """
+    """Return the highest rate that we trust the system with, if the bounds would then no longer reach the threshold."""
     demand = demand_of(recording)
     latency_s = unloaded_latency_s(recording)
     if latency_s is None:
@@ -153,8 +116,22 @@ def _deciding_rate(threshold: Threshold, measured: MeasuredValue, recording: Rec
 
     # For example, bounds that are 0.2 s apart at 50 operations/s need 100/s to shrink to a margin of 0.1 s.
     low_s, high_s = measured.bounds
+    sent_per_s = len(demand.calls) * NS_PER_S / demand.phases.end_ns
     intervals = 2.0  # A closed loop has no rate to scale. With one, each bound is off by an interval between requests.
     if demand.has_rate:
-        intervals = (high_s - low_s) * len(demand.calls) * NS_PER_S / demand.phases.end_ns
-    rate = min(LOAD_SHARE / latency_s, MAX_ADVISED_RATE)
+        intervals = (high_s - low_s - latency_s) * sent_per_s
+    rate = _trusted_rate(recording, latency_s, sent_per_s)
     return rate if rate >= RATE_HEADROOM * intervals / margin_s else None
+
+
+def _trusted_rate(recording: Recording, latency_s: float, sent_per_s: float) -> float:
+    """Return the highest rate to advise after a run that has sent this many requests.
+
+    Any system can carry what it could serve one request at a time, as `overload.py` assumes. A pattern can also carry
+    its default rate, however slow its network is, unless its requests wait for each other.
+    """
+    capacity = LOAD_SHARE / latency_s
+    if recording.info.subject_kind == "pattern" and not has_contention(recording):
+        capacity = max(capacity, LOCAL_RATE)
+    # Without any latency, the capacity is boundless. But each request costs chaosctl time too.
+    return min(capacity, max(LOCAL_RATE, EXTENSION_FACTOR * sent_per_s))

@@ -386,6 +386,12 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
         self.why = f"{self.why} {advice.text}"
         self.settings = advice.settings
 
+    def replace_reason(self, why: str) -> None:
+        """Set `why` to a reason without advice."""
+        self.why = why
+        self.why_without_advice = ""
+        self.settings = ()
+
 
 class VerdictDocument(msgspec.Struct, kw_only=True):
     """The content of verdict.json."""

@@ -143,7 +143,7 @@ def test_a_load_with_pauses_must_meet_a_fault_unless_one_has_a_trigger(events, l
     ("subject_kind", "events", "count", "outcome", "advice"),
     [
         ("pattern", "", 9, ERROR, None),
-        ("pattern", "", 10, ERROR, "No cas succeeded, of 10 sent (cas through n1: crash). Fix cas"),
+        ("pattern", "", 10, ERROR, "No cas succeeded, of 10 sent: cas through n1: crash. Fix cas"),
         ("node", "", 9, ERROR, "Set grace"),
         ("node", "", 1, "fail:not-supported", "Fix cas"),
         ("node", "", 10, TIMEOUT, "set workload.timeout"),

@@ -89,7 +89,7 @@ def test_failures_without_a_fault_count_for_a_service_or_the_default_rate(info, 
         (7, 3, {"outcome": "info:timeout"}, "only 7 of 10 operations succeeded in time"),
         (7, 3, {"took_ms": 1001}, "only 7 of 10 operations succeeded in time"),
         (5, 5, {"outcome": ERROR}, None),
-        (4, 6, {"outcome": ERROR}, "only 4 of 10 operations succeeded (write through n1: crash)"),
+        (4, 6, {"outcome": ERROR}, "only 4 of 10 operations succeeded: write through n1: crash"),
         (1, 9, {"outcome": ERROR, "node": "n2"}, None),
     ],
 )

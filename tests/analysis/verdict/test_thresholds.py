@@ -82,23 +82,38 @@ def test_a_part_never_stands_for_the_whole_nor_the_whole_for_a_part(selection):
 
 
 @pytest.mark.parametrize(
-    ("low", "keys", "is_closed_loop", "advice"),
+    ("keys", "is_closed_loop", "settings"),
     [
-        (1, {"max": 2.5}, False, "rate = 200."),
-        (1, {"min": 0.1, "max": 2.5}, False, "rate = 200."),
-        (1, {"max": 2.5}, True, "rate = 200."),
-        (1, {"max": 2.01}, False, "Raise the limit above 3.00 s"),  # A margin of 10 ms needs 200 requests a second.
-        (1, {"max": 2}, True, "Raise the limit above 3.00 s"),
-        (1, {"min": 2}, False, "not between 1.00 and 3.00 s"),
-        (0, {"max": 0}, False, "set `max`"),
-        (0, {"min": 0, "strict": True}, False, "set `min`"),
+        ({"max": 2.5}, False, ("workload.rate=100",)),
+        ({"min": 0.1, "max": 2.5}, False, ("workload.rate=100",)),
+        ({"max": 2.5}, True, ("workload.rate=100",)),
+        ({"max": 2.01}, False, ()),  # A margin of 10 ms needs 200 requests a second.
+        ({"max": 2}, True, ()),
+        ({"min": 2}, False, ()),
     ],
 )
-def test_a_rate_is_advised_only_if_the_system_can_carry_one_that_decides(low, keys, is_closed_loop, advice):
+def test_a_rate_is_advised_only_if_the_system_can_carry_one_that_decides(keys, is_closed_loop, settings):
     one_per_second = RecordingBuilder(is_closed_loop=is_closed_loop).calls(10)
-    result = judged(between(low, 3), run=one_per_second, **keys)
-    assert f"between {low}.00 and 3.00 s" in result.why_without_advice
+    result = judged(between(1, 3), run=one_per_second, **keys)
+    assert "between 1.00 and 3.00 s" in result.why
+    assert result.settings == settings
+    assert bool(result.why_without_advice) == bool(settings)
+
+
+@pytest.mark.parametrize(("keys", "advice"), [({"max": 0}, "set `max`"), ({"min": 0, "strict": True}, "set `min`")])
+def test_no_rate_is_advised_for_a_limit_of_zero(keys, advice):
+    result = judged(between(0, 3), run=RecordingBuilder().calls(10), **keys)
     assert advice in result.why
+    assert result.settings == ()
+
+
+@pytest.mark.parametrize(("lost_count", "settings"), [(0, ("workload.rate=100",)), (5, ())])
+def test_no_rate_is_advised_that_would_make_another_limit_harder_to_meet(lost_count, settings):
+    losses = MeasuredMetric(unit="", values=[MeasuredValue(lost_count, samples=10)])
+    metrics = RunMetrics({"failover-time": MeasuredMetric(unit="s", values=[between(1, 3)]), "lost-writes": losses})
+    thresholds = [Threshold(metric="failover-time", max=2.5), Threshold(metric="lost-writes", max=10)]
+    failover, _ = judge_thresholds(thresholds, metrics, RecordingBuilder().calls(10).recording())
+    assert failover.settings == settings
 
 
 @pytest.mark.parametrize(
