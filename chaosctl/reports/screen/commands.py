@@ -6,7 +6,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.screen.blocks import Command
-from chaosctl.reports.wording.commands import reproduce_command, rerun_command, run_argument, shrink_command
+from chaosctl.reports.wording.commands import decide_command, reproduce_command, rerun_command, run_argument, shrink_command
 
 
 def commands_of(run: StoredRun) -> list[Command]:
@@ -27,7 +27,7 @@ def _decide_command(run: StoredRun) -> str:
         return ""
     if verdict.disturbance and run.recording.complete and (factor := slowdown_advised(run.recording)):
         return rerun_command(run.folder / EXPERIMENT_FILE, "--slowdown", f"{factor:g}")
-    return ""
+    return decide_command(run, verdict.settings) if verdict.settings else ""
 
 
 def _has_unknown_cause(run: StoredRun) -> bool:

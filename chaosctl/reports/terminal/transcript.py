@@ -28,7 +28,7 @@ from chaosctl.recording.files.node_logs import MAX_LINE_BYTES, LogLine, read_nod
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import EventRow, MessageRow, Operation
-from chaosctl.reports.summary.summary import summary_of
+from chaosctl.reports.screen.of_run import subject_of
 from chaosctl.reports.wording.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.wording.formatting import join_nonempty
 from chaosctl.support.text import printable, printable_json, wrap_words
@@ -46,8 +46,8 @@ _ENVELOPE_FIELDS = ("type", "msg_id", "in_reply_to")
 def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None = None) -> Iterator[str]:
     """Yield the lines for the whole run, or for the time from `start_ns` up to but excluding `end_ns`."""
     recording = run.recording
-    summary = summary_of(run)
-    yield from wrap_words(f"# {summary.name}: {summary.tested}", MAX_COMMENT_COLUMNS, indent="# ")
+    tested = ", ".join([*subject_of(run), f"seed {run.metadata.get('seed', '?')}"])
+    yield from wrap_words(printable(f"# {run.recording.info.experiment}: {tested}"), MAX_COMMENT_COLUMNS, indent="# ")
 
     formatter = _Formatter(recording)
     rows: Iterator[Row | LogLine] = merge(rows_in_order(recording), read_node_logs(run), key=attrgetter("time"))
