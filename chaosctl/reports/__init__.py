@@ -3,13 +3,13 @@
 A result is that of one run, or of a search. A search is a command that makes many runs: `sweep`, `explore`, `compare`
 or `shrink`. Reports only show a verdict, and never decide one.
 
-A run becomes one `Summary`, and every format only lays that out. Read the packages in this order:
+Every result becomes one `Screen`, and every format only lays that out. Read the packages in this order:
 
-    summary/                  the verdict, consistency, downtime and their reasons. Start with `summary.py`.
+    screen/                   the blocks of a screen, their layout, and how a run fills them
+    searches/                 the screen of each search
     timeline/, sequence/      what happened: as lines of text, and as a diagram
-    details/                  evidence, logs and tables
+    details/                  damage, causes, evidence, logs and tables
     terminal/, html/, ci/     the formats
-    searches/                 the result of each search
     wording/                  numbers, faults, commands and symbols, for all of the above
 
 The tested programs write part of the text, so it may contain terminal escapes. All such text passes through

@@ -5,8 +5,8 @@ import tomllib
 import pytest
 
 from chaosctl.reports.details.anomalies import found_anomalies
+from chaosctl.reports.details.incidents import data_comparison
 from chaosctl.reports.screen.of_run import screen_of
-from chaosctl.reports.summary.incidents import data_comparison
 from tests.conftest import EXPERIMENTS, text_of
 from tests.reports.recount import Recount
 

@@ -6,7 +6,13 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.screen.blocks import Command
-from chaosctl.reports.wording.commands import decide_command, reproduce_command, rerun_command, run_argument, shrink_command
+from chaosctl.reports.wording.commands import (
+    decide_command,
+    reproduce_command,
+    rerun_command,
+    run_argument,
+    shrink_command,
+)
 
 
 def commands_of(run: StoredRun) -> list[Command]:

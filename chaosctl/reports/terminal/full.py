@@ -25,12 +25,12 @@ from chaosctl.reports.details import tables
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.evidence import Explanation, explain_checks
 from chaosctl.reports.details.failed_requests import failed_requests_tables
+from chaosctl.reports.details.incidents import check_groups
 from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.logs import merged_logs
 from chaosctl.reports.screen.blocks import Command, Screen
 from chaosctl.reports.screen.layout import STYLES, command_lines, print_screen
 from chaosctl.reports.sequence.of_run import diagram_of, trace_of
-from chaosctl.reports.summary.incidents import check_groups
 from chaosctl.reports.terminal import parts
 from chaosctl.reports.timeline.by_fault import fault_timeline_of
 from chaosctl.reports.timeline.facts import MAX_FACTS, fact_rows, facts_of

@@ -13,10 +13,10 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.reports.details.incidents import comparison_table
 from chaosctl.reports.sequence.diagram import Diagram, DiagramRow
 from chaosctl.reports.sequence.text import diagram_lines, narrow_legend, narrow_lines
 from chaosctl.reports.sequence.trace import step_sentence
-from chaosctl.reports.summary.incidents import comparison_table
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import LEFT_OUT
 from chaosctl.reports.timeline.steps import StepRow

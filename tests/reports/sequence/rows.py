@@ -2,8 +2,8 @@
 
 import re
 
-from chaosctl.reports.sequence.steps import Arrow
 from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.sequence.steps import Arrow
 
 
 def rows_as_text(run, limit=None):

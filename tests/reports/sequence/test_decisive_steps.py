@@ -3,7 +3,6 @@
 import pytest
 
 from chaosctl.reports.sequence import tracing
-from chaosctl.reports.summary.summary import summary_of
 from tests.reports.sequence.rows import assert_has_rows, rows_as_text
 
 LATE_WRITE = [r"n.>n6 write, token \d+ \(delayed", r"n.>n6 write, token \d+ \(arrives late", "n6 accepts"]
@@ -46,19 +45,3 @@ def test_the_decisive_step_is_drawn_in_a_run_that_is_too_busy_to_read_whole(simu
     monkeypatch.setattr(tracing, "ENTRIES_BEFORE_SKIPPING", 10)
     monkeypatch.setattr(tracing, "ENTRIES_AFTER_FAULT", 10)
     assert_has_rows(rows_as_text(simulated("lease/no-fencing")), LATE_WRITE)
-
-
-BROKER = """
-name = "broker"
-duration = "300ms"
-system = { pattern = "outbox", nodes = 3, roles = { broker = ["n1"], participant = ["n2", "n3"] } }
-workload = { rate = 30 }
-"""
-
-
-@pytest.mark.thorough
-def test_an_event_is_explained_for_the_role_that_emits_it(simulated):
-    texts = [line.text for line in summary_of(simulated(BROKER)).outline.lines]
-    assert "n1 saves the message in its queue" in texts
-    assert "n1 inserts a message into its outbox" not in texts
-    assert any(text.endswith("into its outbox") for text in texts)

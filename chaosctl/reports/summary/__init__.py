@@ -1,1 +1,0 @@
-"""What a report says first. Start with `summary.py`, which puts the other modules together."""
