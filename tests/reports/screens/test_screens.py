@@ -11,7 +11,7 @@ A case is a `.txt` file beside this module. It has a description, the files that
     $ chaosctl run --simulate crash.toml  # exit code 1
     ✗ FAIL  crash ...
 
-If a folder has the name of the case, the commands run in a copy of it. That is the place for saved runs of services.
+If a `.tar.gz` has the name of the case, it is unpacked first. That is the place for saved runs of services.
 Variables may precede a command, such as `PYTHONIOENCODING=ascii`.
 
 To add a case, write it without the output. Then, or after an intended change, run `REWRITE_GOLDEN=1 pytest -k golden`
@@ -53,8 +53,8 @@ def test_commands_print_their_golden_screens(case, monkeypatch):
     inputs, expected = path.read_text(encoding="utf-8").split(TERMINAL)
     _description, *names_and_texts = FILE_HEADING.split(inputs)
     write(dict(zip(names_and_texts[::2], names_and_texts[1::2], strict=True)))
-    if (HERE / case).is_dir():
-        shutil.copytree(HERE / case, ".", dirs_exist_ok=True)
+    if (archive := path.with_suffix(".tar.gz")).exists():
+        shutil.unpack_archive(archive, filter="data")
 
     commands = list(COMMAND.finditer(expected))
     assert commands, "a case needs a line that begins with `$ chaosctl`"
