@@ -96,8 +96,6 @@ class Diagram:
 
     Steps that are in no group get the rows that remain.
     """
-    key_steps: Sequence[Step] = ()
-    """The steps that the pattern explains in a few words, which the outline of the run quotes (key_steps.py)."""
     is_whole: bool = False
     """Whether each step gets a row of its own with all its words, whatever the limit."""
 

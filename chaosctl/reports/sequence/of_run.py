@@ -32,7 +32,6 @@ from chaosctl.reports.sequence.counterexample import CAPTION, CounterexampleDiag
 from chaosctl.reports.sequence.diagram import FAR_CLIENT, Diagram, Lifeline, Wall
 from chaosctl.reports.sequence.excerpt.choose import excerpt_of_check, excerpt_of_first_fault, excerpt_of_threshold
 from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
-from chaosctl.reports.sequence.key_steps import key_steps_of
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.priorities import DrawnStep, Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
@@ -182,7 +181,6 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
     priorities = Priorities(recording, excerpt, drawn)
     lifelines = _lifelines(recording, steps, far_side)
     names = [lifeline.name for lifeline in lifelines]
-    nodes = [name for name in names if name in recording.info.nodes]
     return Diagram(
         lifelines=lifelines,
         steps=list(_on_lifelines(steps, names)),
@@ -190,7 +188,6 @@ def _diagram_of_nodes(recording: Recording, excerpt: Excerpt) -> Diagram:
         causes=priorities.causes,
         decisive=priorities.decisive_steps(),
         groups=list(priorities.groups()),
-        key_steps=list(_on_lifelines(list(key_steps_of(recording, excerpt)), nodes)),
         faults=Phases.of(recording).faults,
         terms=terms_of(recording),
         wall=_wall(partition, names) if partition else None,
