@@ -18,6 +18,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from chaosctl.analysis.verdict.checking import judge_check
 from chaosctl.cli.running import run_one
@@ -53,6 +54,9 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 settings.register_profile("any-machine", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("any-machine")  # No test may fail because of a busy machine or bad luck.
+# Hypothesis also draws the constants in whichever of our modules are loaded, and has no setting against that. The
+# examples of a test would then depend on the tests that ran before it, and on any edit.
+providers._get_local_constants = lambda: providers._local_constants  # It stays empty.
 
 SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.startswith("chaosctl."))
 """The built-in patterns, without those that tests register."""
