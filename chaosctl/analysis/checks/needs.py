@@ -9,6 +9,7 @@ Some needs also have `why_unmet`, as those of metrics do. It tells from the expe
 need, so a file that names such a check is an error.
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from chaosctl.analysis.facts.named_leaders import named_leaders
@@ -20,6 +21,7 @@ from chaosctl.support.user_code import is_user_file
 
 if TYPE_CHECKING:
     from chaosctl.experiment.validation.scope import Scope
+    from chaosctl.node.pattern import Pattern
 
 
 class Need(Protocol):
@@ -112,6 +114,34 @@ class Reportable(Reported):
         return None
 
 
+class Declared:
+    """A pattern declares `what` the check is about. Of any other system, the check itself must find that out."""
+
+    def __init__(self, what: str, is_declared_by: Callable[["Pattern"], object]) -> None:
+        self.what = what
+        self.is_declared_by = is_declared_by
+
+    def unmet_in(self, recording: Recording) -> None:  # noqa: ARG002 - a recording does not have its pattern's code.
+        return None
+
+    def why_unmet(self, scope: "Scope") -> str | None:
+        if scope.pattern is None or self.is_declared_by(scope.pattern):
+            return None
+        return f"{scope.pattern.name} has no {self.what}"
+
+
+class RealPrograms:
+    """The system is no pattern."""
+
+    def unmet_in(self, recording: Recording) -> CheckResult | None:
+        if recording.info.has_real_programs:
+            return None
+        return not_applicable(recording, "This check is only for services.")
+
+    def why_unmet(self, scope: "Scope") -> str | None:
+        return "it is only for services" if scope.pattern else None
+
+
 class MessageLog:
     """The run logged the messages between the nodes."""
 
@@ -128,6 +158,9 @@ class KnownQuorum:
         if recording.info.quorum is not None:
             return None
         return not_applicable(recording, "The pattern declares no quorum.")
+
+    def why_unmet(self, scope: "Scope") -> str | None:
+        return Declared("quorum", lambda pattern: pattern.quorum).why_unmet(scope)
 
 
 class Terms:

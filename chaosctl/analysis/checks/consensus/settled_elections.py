@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing, final_window_ns
 from chaosctl.analysis.checks.evidence import event_evidence
-from chaosctl.analysis.checks.needs import CompleteRun, NamedLeaders
+from chaosctl.analysis.checks.needs import CompleteRun, Declared, NamedLeaders
 from chaosctl.analysis.facts.damaged_files import damaged_nodes
 from chaosctl.analysis.facts.leadership import (
     LeaderChange,
@@ -43,7 +43,7 @@ class EventualLeader:
 
     rank = Rank.PROGRESS
     timing = Timing.END_OF_RUN
-    needs = (CompleteRun(),)
+    needs = (Declared("leader", lambda pattern: pattern.leader_event), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
         info = recording.info

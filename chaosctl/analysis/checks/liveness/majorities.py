@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.liveness.majority_leaderless import judge_election, longest_leaderless_first_try_ns
 from chaosctl.analysis.checks.liveness.majority_unavailable import judge_store, single_points_of_failure
-from chaosctl.analysis.checks.needs import CompleteRun
+from chaosctl.analysis.checks.needs import CompleteRun, RealPrograms
 from chaosctl.analysis.facts.phases import Phases
 from chaosctl.analysis.verdict.advice import not_applicable
 from chaosctl.analysis.verdict.liveness import as_suspected
@@ -47,7 +47,7 @@ class MajorityAvailable:
 
     rank = Rank.PROGRESS
     timing = Timing.TRUE_TIMES
-    needs = ()
+    needs = (RealPrograms(),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if not recording.info.service.peers:

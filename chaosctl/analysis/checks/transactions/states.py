@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 
 from chaosctl.analysis.checks.check import KEEP_DISK_ADVICE, Timing
 from chaosctl.analysis.checks.evidence import event_evidence
+from chaosctl.analysis.checks.needs import Declared
 from chaosctl.analysis.checks.transactions.damage import (
     about_transfer,
 )
@@ -36,7 +37,7 @@ class ValidTransitions:
     """
 
     timing = Timing.NODE_ORDER
-    needs = ()
+    needs = (Declared("order of states", lambda pattern: pattern.states),)
 
     def judge(self, recording: Recording) -> CheckResult:
         if not recording.info.vocabulary.states:
