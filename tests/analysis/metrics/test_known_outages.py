@@ -8,7 +8,7 @@ about one seed in a hundred has a streak of errors that looks just like an outag
 import random
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from chaosctl.reports.timeline.shown_outages import faults_behind_downtime
@@ -283,6 +283,7 @@ def with_slow_responses(requests, nodes, delay_ms, until_ms):
 
 
 @examples
+@example(320, "reject", Load(40, "poisson", (19, 1, 0), nodes=3, seed=384), 379)  # A delayed response ends the gap.
 @given(st.integers(300, 1500), SYMPTOMS, THREE_NODES, st.integers(100, 900))
 def test_responses_that_were_still_in_flight_do_not_hide_an_outage(length_ms, symptom, load, delay_ms):
     outage = Outage(1500, 1500 + length_ms, symptom)
