@@ -233,18 +233,18 @@ def test_without_a_quorum_the_system_is_down_if_most_clients_get_nothing(sides, 
 
 @pytest.mark.rows(quick=1)
 @pytest.mark.parametrize(
-    ("asked", "leader", "others", "verdict"),
+    ("failed", "others", "verdict"),
     [
-        pytest.param("n2", "n1", "n1", "pass", id="at-a-dead-follower"),
-        pytest.param("n1", "n1", "n2", "unknown", id="at-a-running-node"),
-        pytest.param("n2", "n2", "n1", "unknown", id="at-the-dead-leader"),
-        pytest.param("n2", "n1", "n2", "unknown", id="at-the-only-node-that-gets-this-kind"),
+        pytest.param(Request(2000, 2, "read", "n2"), "n1", "pass", id="a-read-at-the-dead-node"),
+        pytest.param(Request(2000, 2, "cas", "n2"), "n1", "unknown", id="a-write-at-the-dead-node"),
+        pytest.param(Request(2000, 2, "read", "n1"), "n2", "unknown", id="at-a-running-node"),
+        pytest.param(Request(600, 500, "read", "n2"), "n1", "unknown", id="hung-before-the-crash"),
+        pytest.param(Request(2000, 2, "read", "n2"), "n2", "unknown", id="at-the-only-node-that-gets-this-kind"),
     ],
 )
-def test_a_rare_kind_may_be_down_unless_a_dead_follower_explains_its_failure(asked, leader, others, verdict):
-    rare = [Request(500, 2, "cas", others), Request(2000, 2, "cas", asked).failed(), Request(3500, 2, "cas", others)]
-    run = record(drawn("") + rare, leader_event="became_leader").fault(1000, 3000, targets=["n2"])
-    run.event(100, leader, "became_leader", term=1)
+def test_a_rare_kind_may_be_down_unless_it_only_reads_and_asked_a_dead_node(failed, others, verdict):
+    rare = [Request(500, 2, failed.f, others), failed.failed(), Request(3500, 2, failed.f, others)]
+    run = record(drawn("") + rare, read_only=("read",)).fault(1000, 3000, targets=["n2"])
     assert Measured("downtime", run).verdict(max=1) == verdict
 
 
@@ -254,15 +254,9 @@ def test_a_rare_kind_that_was_only_delayed_is_not_suspected(others, verdict):
     assert Measured("downtime", record(drawn("") + rare, [delay(1800, 2500, 100), *others])).verdict(max=1) == verdict
 
 
-def test_a_dead_node_of_a_service_may_be_its_only_writer_if_the_leader_is_unknown():
-    rare = [Request(500, 2, "cas"), Request(2000, 2, "cas", "n2").failed(), Request(3500, 2, "cas")]
-    run = record(drawn("") + rare, subject_kind="service").fault(1000, 3000, targets=["n2"])
-    assert Measured("downtime", run).verdict(max=1) == "unknown"
-
-
-def test_a_streak_at_a_dead_follower_neither_proves_nor_excludes_an_outage_of_its_kind():
-    failures = [Request(at_ms, 2, "cas", "n2").failed() for at_ms in (1100, 2000, 2900)]
-    run = record([*drawn(""), Request(500, 2, "cas"), *failures, Request(3500, 2, "cas")])
+def test_a_streak_at_a_dead_node_neither_proves_nor_excludes_an_outage_of_its_kind():
+    failures = [Request(at_ms, 2, "read", "n2").failed() for at_ms in (1100, 2000, 2900)]
+    run = record([*drawn(""), Request(500, 2, "read"), *failures, Request(3500, 2, "read")], read_only=("read",))
     assert Measured("downtime", run.fault(1000, 3000, targets=["n2"])).verdict(max=1) == "unknown"
 
 
