@@ -93,7 +93,7 @@ def failure_reasons(recording: Recording, phase: PhaseName, outside: Sequence[Sp
 
 def _count_served_after_fault(samples: Sequence[Sample]) -> int:
     """Return how many operations surely waited for the end of a fault. If none did, count all that may have."""
-    censored = [sample for sample in samples if sample.is_censored and sample.call.is_in_time]
+    censored = [sample for sample in samples if sample.is_censored and sample.age_ns and sample.call.is_in_time]
     waited = [sample for sample in censored if sample.has_waited]
     return len({sample.call.invoked.index for sample in waited or censored})
 

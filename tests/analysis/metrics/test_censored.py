@@ -90,11 +90,12 @@ def test_a_delay_censors_nothing():
 
 
 @pytest.mark.thorough
-@pytest.mark.rows(ci=2)
+@pytest.mark.rows(ci={"latency_ms": [30]})
 @pytest.mark.parametrize("latency_ms", [30, 1, 10, 60])
 @pytest.mark.parametrize(("target", "availability"), [("n3", 2 / 3), ("all", 0)])
-def test_a_slow_network_does_not_hide_a_pause(simulate, latency_ms, target, availability):
-    run = simulate(paused_register(target, latency_ms))
+@pytest.mark.parametrize("load", ["rate = 50", "clients = 3"])
+def test_a_slow_network_does_not_hide_a_pause(simulate, latency_ms, target, availability, load):
+    run = simulate(paused_register(target, latency_ms, load=load))
     assert run.metric("availability", phase="faults") == pytest.approx(availability, abs=0.04)
     assert (run.metric("availability"), run.verdict) == (1, "fail")
 
