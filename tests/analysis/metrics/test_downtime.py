@@ -79,6 +79,8 @@ def test_every_client_measures_the_planted_outage(simulate, name, rate, timeout)
     run = simulate(planted(name), 1, [f"workload.rate={rate}", f"workload.timeout={timeout}"])
     true_s = PLANTED[name][-1]
     assert run.metric("downtime") == close_to(run.metric("failover-time") if true_s is None else true_s)
+    if true_s is None:
+        assert run.finished.metrics.find("downtime").upper_bound >= run.metric("failover-time")
 
 
 @pytest.mark.thorough
