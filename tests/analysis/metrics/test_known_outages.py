@@ -87,7 +87,8 @@ def with_adjoining(outage, strays, requests):
 
 
 def with_errors(requests, strays):
-    return [request.failed() if request in strays else request for request in requests]
+    failing = {requests.index(stray) for stray in strays}  # A burst may have equal requests.
+    return [request.failed() if number in failing else request for number, request in enumerate(requests)]
 
 
 # Downtime.

@@ -254,9 +254,10 @@ def test_a_rare_kind_that_was_only_delayed_is_not_suspected(others, verdict):
     assert Measured("downtime", record(drawn("") + rare, [delay(1800, 2500, 100), *others])).verdict(max=1) == verdict
 
 
-def test_a_streak_at_a_dead_node_neither_proves_nor_excludes_an_outage_of_its_kind():
-    failures = [Request(at_ms, 2, "read", "n2").failed() for at_ms in (1100, 2000, 2900)]
-    run = record([*drawn(""), Request(500, 2, "read"), *failures, Request(3500, 2, "read")], read_only=("read",))
+@pytest.mark.parametrize("f", ["read", "cas"])
+def test_a_streak_at_a_dead_node_neither_proves_nor_excludes_an_outage_of_its_kind(f):
+    failures = [Request(at_ms, 2, f, "n2").failed() for at_ms in (1100, 2000, 2900)]
+    run = record([*drawn(""), Request(500, 2, f), *failures, Request(3500, 2, f)], read_only=("read",))
     assert Measured("downtime", run.fault(1000, 3000, targets=["n2"])).verdict(max=1) == "unknown"
 
 
