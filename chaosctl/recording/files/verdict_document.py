@@ -62,7 +62,7 @@ class Advice(NamedTuple):
             else:
                 assignments.append(f"{key} = {value:g}")
                 settings.append(f"{key}={value:g}")
-        return cls(f"Set {' and '.join(assignments)}.", tuple(settings))
+        return cls(f"Set {', '.join(assignments)}.", tuple(settings))
 
     def after(self, sentence: str) -> "Advice":
         """Return this advice with a sentence before it."""

@@ -128,7 +128,7 @@ def test_one_piece_of_advice_gives_all_checks_enough_time():
     run = RecordingBuilder()
     results = [decided(run, 10_000, until=10_100), decided(run, 9000, needs=5000), decided(run, 9000)]
     needed = time_needed_s(results)
-    assert with_time_advice(results[0], needed).why.endswith('Set grace = "6s" and settle = "2s".')
+    assert with_time_advice(results[0], needed).why.endswith('Set grace = "6s", settle = "2s".')
     assert with_time_advice(violated("Wrong."), needed).why == "Wrong."
 
 
