@@ -90,11 +90,9 @@ def check_absence(run, node_loss, condition):
 
 
 @pytest.mark.thorough
-def test_paxos_is_down_without_a_majority_and_says_which_fault_came_too_late(simulated):
-    late = 'name = "late", kind = "crash", target = "n1", at = "4s"'
-    run = simulated(bare_file("paxos", at_one_second("restart", "majority"), late))
+def test_paxos_is_down_without_a_majority(simulated):
+    run = simulated(bare_file("paxos", at_one_second("restart", "majority")))
     assert 1.95 < number(run, "downtime") < 2.5
-    assert 'workload.options.start = "4s"' in unwrapped(report_of(run, "--all"))
 
 
 @pytest.mark.thorough

@@ -13,9 +13,9 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
+from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.sequence.diagram import Diagram
 from tests.analysis.metrics.run_builder import RunBuilder
-from tests.reports.terminal.screens import first_screen
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
@@ -75,12 +75,9 @@ def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page,
     assert not texts(browser, ".later")
 
 
-def test_the_page_opens_with_the_answers_of_the_terminal(open_page, simulated):
+def test_the_page_opens_with_the_answer_of_the_terminal(open_page, simulated):
     run = simulated("split-brain/majority-quorum")
-    consistency, downtime, _availability = open_page(run).find_elements(By.CSS_SELECTOR, ".answers .value")
-    assert consistency.text == "no write lost, no stale read"
-    assert "for the majority" in downtime.text
-    assert downtime.text in first_screen(run)
+    assert screen_of(run).answer in open_page(run).find_element(By.TAG_NAME, "body").text
 
 
 def test_play_steps_through_every_row_until_it_is_paused(open_page, simulated):

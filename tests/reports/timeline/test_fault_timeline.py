@@ -5,9 +5,7 @@ from html import unescape
 
 import pytest
 from selenium.webdriver.common.by import By
-from typer.testing import CliRunner
 
-from chaosctl.cli.app import app
 from chaosctl.reports.html import page
 from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.timeline.by_fault import MAX_ENTRIES, fault_timeline_of
@@ -75,17 +73,6 @@ def test_each_step_has_one_entry_and_only_the_blamed_one_is_open(store):
     assert "<script>|" not in page.render(run)
 
 
-@pytest.mark.parametrize("options", [(), ("--markdown",), ("--html",)])
-def test_shares_of_served_operations_are_left_to_the_long_report(store, options):
-    folder = store(plan(), blaming_the_restart()).folder
-    assert "succeed until" in CliRunner().invoke(app, ["report", "--all", str(folder)]).stdout
-    text = CliRunner().invoke(app, ["report", *options, str(folder)]).stdout
-    text = (folder / "report.html").read_text() if "--html" in options else text
-    assert "succeed until" not in text
-    assert text.count("23 ok, 15 failed") == 1
-    assert ("n2 restarts" if options else "● restart") in text
-
-
 def test_the_plot_names_each_step_and_marks_only_the_blamed_one(store):
     labels = re.findall(r'<text class="slanted.*?>(.*?)</text>', page.render(store(plan(), blaming_the_restart())))
     assert len(labels) == 5
@@ -126,10 +113,10 @@ def test_timed_faults_claim_no_recovery_and_say_what_was_served_afterwards(store
     builder = RunBuilder(**SERVICE).fault(1000, 2000, targets=["n1"]).fault(4000, 5000, "pause", targets=["n1"])
     for at_ms in range(0, 6000, 100):
         builder.call(at_ms, 5, "fail:crash" if 1000 <= at_ms <= 2500 else "ok", value=[0, None])
-    assert [entry.cells[2:] for entry in fault_timeline_of(store(builder, PASS)).shown] == [
-        ("down 1.60 s; 14 ok, 16 failed", "14 of 20 succeeded"),
-        ("20 ok", "10 of 10 succeeded"),
-    ]
+    crash, pause = (" ".join(entry.cells[2:]) for entry in fault_timeline_of(store(builder, PASS)).shown)
+    assert re.findall(r"[0-9]+", crash)[-4:] == ["14", "16", "14", "20"]
+    assert re.findall(r"[0-9]+", pause) == ["20", "10", "10"]
+    assert "recovered" not in crash + pause
 
 
 def test_blamed_fault_is_kept_among_too_many(store):
