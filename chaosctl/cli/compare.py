@@ -6,9 +6,9 @@ A *column* is one variant, with its runs for all seeds. All output is rendered f
 compare.json.
 """
 
-import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -22,6 +22,7 @@ from chaosctl.cli.output import (
     print_data,
     print_json,
     print_notice,
+    print_text,
     report_to_github,
     stdout_symbols,
     write_page,
@@ -37,8 +38,11 @@ from chaosctl.experiment.toml.docstrings import option_docstrings
 from chaosctl.recording.files.folder import write_json
 from chaosctl.recording.files.origin import Origin, write_origin
 from chaosctl.recording.files.search_documents import CompareDocument, label_text
-from chaosctl.reports.ci import github, tidy_csv
-from chaosctl.reports.searches import compare_answer, compare_text
+from chaosctl.reports.ci import github, markdown, tidy_csv
+from chaosctl.reports.screen.blocks import Screen
+from chaosctl.reports.screen.layout import headline_text, print_screen, screen_text
+from chaosctl.reports.searches.compare_screen import DETAILS_FILE, compare_screen, details_table
+from chaosctl.reports.terminal.full import standard_console
 from chaosctl.reports.wording.formatting import first_paragraph
 from chaosctl.reports.wording.symbols import UNICODE
 from chaosctl.runner.catalogue import catalogue
@@ -57,13 +61,11 @@ from chaosctl.search.compare.document import as_document
 from chaosctl.search.compare.loading import load_with_equal_timers
 from chaosctl.search.pool import simulation_pool
 from chaosctl.support.errors import BadInput, ExitCode, resolve_all
+from chaosctl.support.text import align_table, printable
 from chaosctl.support.user_code import is_user_file
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
 """Number of seeds by runtime."""
-
-TABLE_WIDTH = 80
-"""Width of the saved table.txt, in characters."""
 
 
 def compare(
@@ -85,12 +87,12 @@ def compare(
     ] = None,
     metrics: Annotated[
         list[str] | None,
-        typer.Option("--metric", metavar="NAME", help="Show this metric first, for each phase, side and region."),
+        typer.Option("--metric", metavar="NAME", help="Show this metric, also by phase, side and region."),
     ] = None,
     dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
-    details: Annotated[bool, typer.Option("--all", help="Also show changes and every check.")] = False,
+    details: Annotated[bool, typer.Option("--all", help="Also show every metric, with its range and change.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
     as_markdown: Annotated[bool, typer.Option("--markdown", help="Print Markdown.")] = False,
     as_csv: AsCsv = False,
@@ -123,16 +125,28 @@ def compare(
 
     document = as_document(comparison, metrics)
     document["label_meanings"] = _explain_labels(comparison.columns, vary)
-    document["answer"] = compare_answer.sentences(document)
     document["folder"] = str(folder)
-    _save_results(document, folder)
+    screen = compare_screen(document)
+    document["headline"] = headline_text(screen.headline, UNICODE).plain
+    document["answer"] = screen.answer
+    write_json(folder / "compare.json", document)
+    (folder / DETAILS_FILE).write_text(f"{screen_text(screen, is_whole=True)}\n\n{_details(document)}\n", "utf-8")
     write_origin(folder, Origin.of(first_file, overrides, *experiments[1:], runtime))
 
-    _print(comparison, document, details=details, as_json=as_json, as_csv=as_csv, as_markdown=as_markdown)
+    if as_json:
+        print_json(document)
+    elif as_csv:
+        _print_csv(comparison, screen)
+    elif as_markdown:
+        print_data(_markdown(screen, document, details=details))
+    else:
+        print_screen(screen, standard_console(), is_whole=details)
+        if details:
+            print_text("\n" + stdout_symbols().spell(_details(document)))
     if as_html:
         _write_html(comparison, document, folder)
     if in_github():
-        _report_to_github(document, first_file)
+        _report_to_github(screen, document, first_file)
     raise typer.Exit(document["exit_code"])
 
 
@@ -213,12 +227,10 @@ def _explain_options(varied: Sequence[str], experiment: Experiment) -> dict[str,
 
 
 def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
-    """Return the description of each column's experiment by the column's label, unless there are too many columns.
+    """Return the description of each column's experiment by the column's label.
 
     A column with overrides is left out, because an override could make the description untrue.
     """
-    if len(columns) > compare_text.MAX_NAMED_EXPERIMENTS:
-        return {}
     described = [column for column in columns if column.experiment.description and not column.overrides]
     return {label_text(column.label): first_paragraph(column.experiment.description) for column in described}
 
@@ -226,48 +238,33 @@ def _explain_experiments(columns: Sequence[Column]) -> dict[str, str]:
 # Output.
 
 
-def _print(
-    comparison: Comparison, document: CompareDocument, *, details: bool, as_json: bool, as_csv: bool, as_markdown: bool
-) -> None:
-    if as_json:
-        print_json(document)
-    elif as_csv:
-        _print_csv(comparison, document)
-    elif as_markdown:
-        print_data(compare_text.render_markdown(document, details=details) + "\n")
-    else:
-        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-        typer.echo(compare_text.render(document, stdout_symbols(), width, details=details))
-        typer.echo(document["folder"])
+def _details(document: CompareDocument) -> str:
+    meanings = [printable(f"{name}: {meaning}") for name, meaning in document.get("label_meanings", {}).items()]
+    return "\n".join([*align_table(details_table(document)), "", *meanings]).rstrip()
 
 
-def _print_csv(comparison: Comparison, document: CompareDocument) -> None:
-    """Print the table as CSV on stdout. The sentences that explain the exit code go to stderr."""
+def _markdown(screen: Screen, document: CompareDocument, *, details: bool) -> str:
+    text = markdown.screen_markdown(replace(screen, commands=[]))  # The folder may be one of a CI runner.
+    return f"{text}\n{markdown.table(details_table(document))}\n" if details else text
+
+
+def _print_csv(comparison: Comparison, screen: Screen) -> None:
+    """Print the values of all runs on stdout, and what explains the exit code on stderr."""
     runs: list[tidy_csv.MeasuredRun] = []
     for column in comparison.columns:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
     print_data(tidy_csv.render(runs))
-    headline = compare_text.headline(document, stdout_symbols())
-    for line in (headline, *compare_answer.shared_timers(document), *compare_text.column_notes(document)):
-        print_notice(str(line))
+    print_notice(screen_text(replace(screen, strip=None, table=None), is_whole=True))
 
 
-def _report_to_github(document: CompareDocument, experiment: Path) -> None:
+def _report_to_github(screen: Screen, document: CompareDocument, experiment: Path) -> None:
     """Write the job summary, and an annotation if the result is not as expected."""
     annotations = []
     if document["exit_code"] != ExitCode.PASSED:
         verdict = "fail" if document["exit_code"] == ExitCode.REGRESSED else "unknown"
-        message = str(compare_text.headline(document, UNICODE))
-        annotations = [
-            github.format_annotation(verdict, file_for_github(experiment), line=1, title="Comparison", message=message)
-        ]
-    report_to_github(annotations, compare_text.render_markdown(document, details=True))
-
-
-def _save_results(document: CompareDocument, folder: Path) -> None:
-    write_json(folder / "compare.json", document)
-    table = compare_text.render(document, UNICODE, TABLE_WIDTH, details=True)
-    (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
+        title = f"{screen.headline.label}: {screen.headline.name}"
+        annotations = [github.format_annotation(verdict, file_for_github(experiment), 1, title, screen.answer)]
+    report_to_github(annotations, _markdown(screen, document, details=True))
 
 
 def _write_html(comparison: Comparison, document: CompareDocument, folder: Path) -> None:

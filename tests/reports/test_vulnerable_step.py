@@ -105,7 +105,7 @@ def test_each_report_of_the_low_number_has_the_advice_in_one_line():
         "run --simulate xa.toml",
         "report",
         "sweep xa.toml --seeds 2 --workers 1",
-        "compare xa.toml --seeds 2 --vary system.pattern=two-phase-commit,tcc",
+        "compare xa.toml --seeds 2 --vary system.pattern=two-phase-commit,tcc --all",
     ]
     for command in commands:
         output = CliRunner().invoke(app, command, env={"COLUMNS": "80"}).output

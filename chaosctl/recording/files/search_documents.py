@@ -344,7 +344,7 @@ class ComparedMetric(TypedDict):
 
 
 class Difference(TypedDict):
-    """Two variants whose labels differ in one part, and a metric in which they differ by more than chance."""
+    """Two variants whose labels differ in one part, and a metric in which they differ by more than the tolerance."""
 
     metric: int
     """An index into the document's `metrics`."""
@@ -373,15 +373,18 @@ class CompareDocument(TypedDict):
     named_metrics: list[str]
     """The values of `--metric`."""
     differences: list[Difference]
-    """Among equal variants, at most 5 % of all comparisons have any."""
+    """Those that chance does not explain. Among equal variants, at most 5 % of all comparisons have any."""
+    unproven_differences: list[Difference]
+    """Every seed of one variant is above every seed of the other, but they are too few to rule out chance."""
     seeds_needed: int
     """With fewer seeds, not even the clearest difference can be told from chance."""
     unexcused: list[str]
     """Sentences on why columns are not as expected although their verdicts are."""
     label_meanings: NotRequired[dict[str, str]]
     """What the options or the experiments in the labels are."""
-    answer: NotRequired[list[str]]
-    """The sentences with which the report begins."""
+    headline: NotRequired[str]
+    answer: NotRequired[str]
+    """What the screen says below its `headline`."""
     folder: NotRequired[str]
 
 

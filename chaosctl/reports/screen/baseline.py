@@ -43,11 +43,10 @@ def with_baseline(screen: Screen, run: StoredRun) -> Screen:
     headline = screen.headline._replace(result=Verdict(comparison.verdict), label=comparison.verdict.upper())
     if comparison.has_run_error:
         headline = headline._replace(result=None, label="RUN ERROR")
-    return Screen(  # It has no table, because the values of this one run would seem to contradict the medians.
+    return Screen(  # It has no strip and no table, because this one run could seem to contradict the medians.
         headline=headline,
         answer=printable(_answer(comparison)),
         gate=[*gate, *own_gate],
-        strip=screen.strip,
         notes=[*notes, *screen.notes],
         commands=[*_commands(comparison), *screen.commands[-1:]],
     )
@@ -61,13 +60,21 @@ def is_decided_by_baseline(run: StoredRun) -> bool:
     return ExitCode.worst([own, run.baseline.exit_code]) != own
 
 
+def brief_text(comparison: BaselineComparison) -> str:
+    """Return what is wrong in a few words, for a list with one line for each run."""
+    if regressions := _regressions(comparison):
+        return printable(f"worse than its baseline: {', '.join(change.what for change in regressions)}")
+    return "cannot be compared with its baseline"
+
+
 def saved_text(path: Path, changes: Sequence[BaselineChange] | None, sensitivity: Sensitivity | None = None) -> str:
     """Return what a new baseline has changed. `changes` is None if there was no readable baseline before."""
     if changes is None:
         lines = [f"Saved {path}"]
     elif changes:
-        shown = changes[: max(MAX_SAVED_CHANGES, sum(change.is_worse for change in changes))]
-        lines = [f"Saved {path}. {count_text(len(changes), 'result')} changed:"]
+        worse_count = sum(change.is_worse for change in changes)
+        shown = list(filter(_is_visible, changes))[: max(MAX_SAVED_CHANGES, worse_count)]
+        lines = [f"Saved {path}. {count_text(len(changes), 'result')} changed."]
         lines += [f"  {_change_sentence(change)}" for change in shown]
     else:
         lines = [f"Saved {path}. No result has changed."]
@@ -168,23 +175,36 @@ def _notes(comparison: BaselineComparison) -> Iterator[Note]:
         if edit.is_comparable:
             yield Note("Edited", f"{edit.key}: {_edit_text(edit)}")
     tolerated = [change for change in comparison.changes if not change.is_worse and not change.may_be_machine]
+    yield from _uncompared_notes(tolerated)
+    yield from _sensitivity_notes(comparison.sensitivity)
+    yield from _tolerated_notes(tolerated)
+
+
+def _uncompared_notes(tolerated: Sequence[BaselineChange]) -> Iterator[Note]:
     if names := [_name(change) for change in tolerated if change.before is None and change.what != "verdict"]:
         yield Note("Untested", f"The baseline has no value of {abbreviate(names)}.")
     if names := [_name(change) for change in tolerated if change.lost_seeds]:
         yield Note("Untested", f"Fewer seeds than before have a value of {abbreviate(names)}.")
-    yield from _sensitivity_notes(comparison.sensitivity)
-    for change in sorted(tolerated, key=lambda change: not (change.is_internal or change.spread)):
-        yield Note("Changed", join_nonempty(" ", _change_sentence(change), _excuse(change)))
 
 
-def _excuse(change: BaselineChange) -> str:
-    """Return why a change beyond the tolerance is no regression, or "" for any other change."""
-    if change.is_internal:
-        return "Overhead fails only if `highlight` or a threshold names it."
-    if change.spread:
-        low, high = (value_text(end, change.unit) for end in change.spread)
-        return f"That may be noise, because the baseline ranges from {low} to {high}."
-    return ""
+def _tolerated_notes(tolerated: Sequence[BaselineChange]) -> Iterator[Note]:
+    if names := list(dict.fromkeys(change.what for change in tolerated if change.is_internal)):
+        yield Note("Overhead", f"More {' and '.join(names)}, which fails only if the file names it.")
+    for change in filter(_is_visible, tolerated):
+        if change.spread or (change.phase == "all" and not change.side):
+            yield Note("Changed", join_nonempty(" ", _change_sentence(change), _noise_sentence(change)))
+
+
+def _is_visible(change: BaselineChange) -> bool:
+    """Return whether a change has anything to tell. Single seeds may differ although the median has stayed."""
+    return bool(change.why) or change.before != change.now
+
+
+def _noise_sentence(change: BaselineChange) -> str:
+    if change.spread is None:
+        return ""
+    low, high = (value_text(end, change.unit) for end in change.spread)
+    return f"That may be noise, because the baseline ranges from {low} to {high}."
 
 
 def _sensitivity_notes(sensitivity: Sensitivity | None) -> Iterator[Note]:

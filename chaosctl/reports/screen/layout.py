@@ -74,6 +74,15 @@ def screen_lines(screen: Screen, symbols: Symbols, *, is_whole: bool = False) ->
     return lines
 
 
+def has_room_for(screen: Screen) -> bool:
+    """Return whether a screen keeps the empty lines between its blocks, and the whole labels of its strip."""
+    labels = [row.label for row in screen.strip.rows] if screen.strip else []
+    blocks = [screen.gate, screen.strip, screen.table, screen.steps, [*screen.notes, *screen.commands]]
+    lines = [line.plain for line in screen_lines(screen, UNICODE)]
+    has_all_gaps = lines.count("") == sum(map(bool, blocks))
+    return has_all_gaps and all(text_width(label) <= MAX_NAME_WIDTH for label in labels)
+
+
 def headline_text(headline: Headline, symbols: Symbols) -> Text:
     """Return the first line, with as much of its subject as fits."""
     line = Text.assemble(_signed(headline.result, headline.label, symbols), GAP, (headline.name, "bold"))
@@ -162,15 +171,20 @@ def _style_of_share(share: float) -> str:
     return "yellow" if share else "bold red"
 
 
+def table_fits(table: Table) -> bool:
+    """Return whether no line of a table is wider than COLUMNS."""
+    return all(line.cell_len <= COLUMNS for line in _table_lines(table, 0, UNICODE))
+
+
 def _table_lines(table: Table, name_width: int, symbols: Symbols) -> Iterator[Text]:
     rows = [[symbols.spell(cell) for cell in row] for row in [["", *table.headings], *table.rows]]
     names, *columns = zip(*rows, strict=True)
-    name_width = max(name_width, *map(text_width, names))
     widths = [max(map(text_width, column)) for column in columns]
-    for row in rows:
-        name, *cells = row
-        line = INDENT + align_left(name, name_width) + GAP + f"{GAP} ".join(map(align_right, cells, widths))
-        yield Text(line.rstrip(), "dim" if row is rows[0] else "")
+    values = [f"{GAP} ".join(map(align_right, cells, widths)) for _name, *cells in rows]
+    room = COLUMNS - text_width(INDENT + GAP + values[0])
+    name_width = max(min(name_width, room), *map(text_width, names))
+    for number, (name, cells) in enumerate(zip(names, values, strict=True)):
+        yield Text((INDENT + align_left(name, name_width) + GAP + cells).rstrip(), "" if number else "dim")
 
 
 def _step_lines(steps: Sequence[Step], symbols: Symbols, limit: int) -> Iterator[Text]:

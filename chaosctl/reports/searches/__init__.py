@@ -1,7 +1,7 @@
 """The results of searches as text, one module per command. A search makes many runs, as a sweep does.
 
 Most are rendered from the document that `--json` prints, and the HTML pages reuse their sentences and rows. This module
-has what they share: the headline, and the metrics that they show by default.
+has the headline of those that print no screen.
 """
 
 from typing import NamedTuple
@@ -9,30 +9,6 @@ from typing import NamedTuple
 from chaosctl.reports.wording.formatting import as_expected_note
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
-
-CLIENT_METRICS = (
-    "availability",
-    "decision-latency",
-    "latency-p50",
-    "latency-p95",
-    "throughput",
-    "downtime",
-    "recovery-after-fault",
-    "lost-writes",
-    "stale-reads",
-    "convergence-time",
-)
-"""Metrics from the clients' history. Every table has those that were measured, whatever the system."""
-
-INTERNAL_METRICS = (
-    "conflicting-writes",
-    "unfenced-writes",
-    "duplicate-executions",
-    "in-doubt-time",
-    "failover-time",
-    "messages-per-operation",
-)
-"""Metrics that need a view into the system. A short comparison has only those in which its variants differ."""
 
 
 class Headline(NamedTuple):

@@ -1,317 +1,216 @@
-"""The *answer* of a comparison: the sentences that tell its largest difference that chance does not explain.
+"""The answer of a comparison: the largest difference that a client can feel, and what the better variant pays for it.
 
-    eventual, which failed the linearizable check, lost 46 acknowledged writes, and multi-paxos none (medians of 9
-    seeds). In return, eventual served 100 % of the operations on the minority side during faults, and
-    multi-paxos none.
+    eventual lost 46 acknowledged writes, and multi-paxos 0.
+    But multi-paxos was down for 1.49 s on the minority side, and eventual for < 0.07 s.
 
-contrasts.py chooses the differences, and this module words them.
+`search/compare/differences.py` finds the differences. This module ranks them: data comes first, then downtime,
+availability, latency and throughput. Within one metric, the larger difference comes first.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from chaosctl.analysis.metrics import METRICS
+from chaosctl.analysis.facts.phases import ALL, FAULTS
+from chaosctl.analysis.metrics import ANOMALY_METRICS, INTERNAL_WORK, METRICS, measures_damage
 from chaosctl.experiment.model import SIDES
-from chaosctl.recording.files.measurements import REGION_PREFIX
-from chaosctl.recording.files.search_documents import (
-    ColumnSummary,
-    ColumnValue,
-    ComparedMetric,
-    CompareDocument,
-    LabelPart,
-    label_text,
-)
-from chaosctl.reports.searches.contrasts import (
-    ComparedVariant,
-    Contrast,
-    counterpart,
-    first_about,
-    is_trade_off,
-    main_contrasts,
-)
-from chaosctl.reports.wording.formatting import (
-    OF_CLIENT_TIME,
-    PHASE_LABELS,
-    PRINTED_UNITS,
-    SLICE_LABELS,
-    format_median,
-    join_nonempty,
-    slice_label,
-)
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT
+from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument
+from chaosctl.reports.screen.answer import first_clause
+from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
+from chaosctl.reports.wording.numbers import at_least_text, median_text, value_text
 from chaosctl.support.text import plural, printable
 
-MAX_NAMES = 3
-"""How many failed variants, or failed checks, one sentence names."""
+CLIENT_METRICS = ("downtime", "availability", "latency-p50", "latency-p95", "throughput")
+FELT_METRICS = (*ANOMALY_METRICS, *CLIENT_METRICS)
+"""What a client can feel, the most important first."""
 
+DESIGN_METRICS = ("decision-latency", "convergence-time", "in-doubt-time", "failover-time")
 
-WHY_UNCLEAR = "Any difference is negligible, or may be noise."
-
-
-class _Wording(NamedTuple):
-    """The phrases for the two variants of a sentence, as in "A was down for 3 s, and B for 2 s".
-
-    `{}` is the value, and `{s}` in the full phrase is the ending of a plural.
-    """
-
-    full: str
-    short: str
-
-
-WORDINGS = {
-    "availability": _Wording("served {} of the operations", "{}"),
-    "throughput": _Wording("completed {} operations per second", "{}"),
-    "latency-p50": _Wording("had a median latency of {}", "of {}"),
-    "latency-p95": _Wording("had a p95 latency of {}", "of {}"),
-    "latency-p99": _Wording("had a p99 latency of {}", "of {}"),
-    "downtime": _Wording("was down for {}", "for {}"),
-    "failover-time": _Wording("needed {} for the failover", "{}"),
-    "detection-time": _Wording("suspected its leader after {}", "after {}"),
-    "recovery-after-fault": _Wording("recovered in {}", "in {}"),
-    "convergence-time": _Wording("took {} to make its slowest write visible everywhere", "{}"),
-    "in-doubt-time": _Wording("left a participant in doubt for {}", "for {}"),
-    "dual-leader-time": _Wording("had several leaders for {}", "for {}"),
-    "lost-writes": _Wording("lost {} acknowledged write{s}", "{}"),
-    "conflicting-writes": _Wording("acknowledged {} conflicting write{s}", "{}"),
-    "stale-reads": _Wording("returned stale data in {} of its reads", "in {}"),
-    "abort-rate": _Wording("aborted {} of its transactions", "{}"),
-    "leader-changes": _Wording("had {} successful election{s}", "{}"),
-    "tasks-recovered": _Wording("had to recover {} task{s} from its workers", "{}"),
-    "messages-per-operation": _Wording("sent {} message{s} per operation", "{}"),
-    "fsyncs-per-operation": _Wording("needed {} fsync{s} per operation", "{}"),
-    "messages-per-election": _Wording("sent {} message{s} per election", "{}"),
+SENTENCES = {
+    "lost-writes": "{worse} lost {bad} acknowledged {writes}{scope}, and {better} {good}.",
+    "stale-reads": "{worse} returned stale data in {bad} of its reads{scope}, and {better} in {good}.",
+    "downtime": "{worse} was down for {bad}{scope}, and {better} for {good}.",
 }
-"""A metric that is not listed here appears by its name."""
+ANY_SENTENCE = "{metric}{scope} was {bad} with {worse}, and {good} with {better}."
 
 
-def sentences(document: CompareDocument) -> list[str]:
-    """Return the answer, usually in two sentences. It covers each metric that the user named, and each failure."""
-    if document["is_interrupted"]:
-        return ["The comparison was interrupted, so it shows only the runs that had finished."]
-    if len(document["columns"]) == 1:
-        return []
-    contrasts = main_contrasts(document)
-    named = document["named_metrics"]
-    too_few = _too_few_seeds(document)
-    narrator = _Narrator(document["seeds"])
-    lines: list[str] = []
-    for metric_name in named:
-        largest = first_about(metric_name, contrasts)
-        if largest is None:
-            lines += _without_difference(metric_name, document, has_enough_seeds=not too_few)
-        else:
-            # Several named metrics get one sentence each. A single one leaves room for what its difference costs.
-            second = counterpart(largest, document) if len(named) == 1 else None
-            lines += narrator.tell(largest, second)
-    # The named metrics come first in `contrasts`. If none of them differs, we tell the main other difference.
-    if contrasts and contrasts[0].metric_name not in named:
-        first = contrasts[0]
-        second = counterpart(first, document)
-        if second and second.metric_name == "lost-writes":  # Lost data matters more than what it has bought.
-            first, second = second, first
-        lines += narrator.tell(first, second)
-    lines += narrator.other_failures(document["columns"])
-    if too_few:
-        lines.append(too_few)
-    elif not contrasts and not named:
-        lines.append(f"In {document['seeds']} seeds, no median clearly differs. {WHY_UNCLEAR}")
-    return [*map(printable, lines), *shared_timers(document)]
+class Contrast(NamedTuple):
+    """One metric in two variants. `worse` and `better` are the numbers of their columns."""
+
+    row: ComparedMetric
+    worse: int
+    better: int
+    is_proven: bool
+
+    @property
+    def metric(self) -> str:
+        return self.row["metric"]
 
 
-def shared_timers(document: CompareDocument) -> list[str]:
-    """Return a sentence if some variants got longer default timers than `chaosctl run` would give them."""
-    columns = document["columns"]
-    changed = [column for column in columns if column["shared_timers"]]
-    if not changed:
-        return []
-    options = dict.fromkeys(f"--set {override}" for column in changed for override in column["shared_timers"])
-    names = _listed([_label_text(column["label"]) for column in changed])
-    sentence = (
-        f"Default timeouts and intervals grow with the latency, so for a fair comparison {names} got those of the "
-        f"slowest variant. To get the same from `chaosctl run`, add {' '.join(options)}."
-    )
-    return [printable(sentence)]
+class Conclusion(NamedTuple):
+    """The sentences of a comparison, and the differences that they quote."""
+
+    text: str
+    contrasts: Sequence[Contrast] = ()
 
 
-class _Mention(NamedTuple):
-    """The words for a variant. If they end in ", which failed ...", a `comma` must come before the next verb."""
+def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
+    """Return at most two sentences. `names` has a name for each variant.
 
-    words: str
-    comma: str = ""
-
-
-class _Narrator:
-    """Turns differences into sentences, and remembers which variants it has mentioned.
-
-    A system that loses data often has the best numbers, so the first mention of a failed variant says what it failed.
+    A variant that did not pass is never left out, because a system that loses data often has the best numbers.
     """
-
-    def __init__(self, seeds: int) -> None:
-        self._seeds = seeds
-        self._introduced: list[ColumnSummary] = []
-
-    def tell(self, first: Contrast, second: Contrast | None) -> Iterator[str]:
-        """Yield a sentence for each difference. Both sentences have the same subject."""
-        subject = first.higher.label_part
-        opening = f"With {_label_text(first.setting)}, " if first.setting else ""
-        basis = "" if self._introduced else f" (medians of {self._seeds} seeds)"  # Only in the first sentence.
-        yield f"{opening}{self._claim(first, subject)}{basis}."
-        if second is None:
-            return
-        if second.setting != first.setting:
-            opening = f"With {_label_text(second.setting)}, "
-        elif is_trade_off(first, second):
-            opening = "In return, " if second.winner == subject else "But "
-        else:
-            opening = ""
-        yield f"{opening}{self._claim(second, subject)}."
-
-    def other_failures(self, columns: Sequence[ColumnSummary]) -> Iterator[str]:
-        """Yield one sentence about the failed variants that no other sentence has named."""
-        failed = [column for column in columns if "fail" in column["verdicts"] and column not in self._introduced]
-        labels = [column["label"] for column in failed]
-        names = [join_nonempty(" with ", _label_text(label[:1]), _label_text(label[1:])) for label in labels]
-        failures = {_failure_text(column) for column in failed}
-        if failed:
-            what = failures.pop() if len(failures) == 1 else "failed"
-            yield f"{_listed(names)} {what}."
-
-    def _claim(self, contrast: Contrast, subject: LabelPart) -> str:
-        """Return a clause with the values of both variants, such as "A was down for 3 s, and B for only 1 s"."""
-        row = contrast.row
-        one, other = contrast.variants_from(subject)
-        value, other_value = self._value_text(one, row), self._value_text(other, row)
-        first, second = self._introduce(one), self._introduce(other)
-        if contrast.metric_name not in WORDINGS:
-            what = join_nonempty(" ", contrast.metric_name, _scope_text(row))
-            return f"{what} was {value} for {first.words}, and {other_value} for {second.words}"
-
-        wording, other_wording = _wording(contrast.metric_name, one), _wording(contrast.metric_name, other)
-        deed = wording.full.format(value, s=plural(one.value["median"], ""))
-        deed = join_nonempty(" ", deed, _scope_text(row))
-        # The short form needs the same verb for both variants, and can follow only a bare name.
-        if other_wording == wording and second.words == _label_text([other.label_part]):
-            other_deed = wording.short.format(self._stressed_value_text(other, row, beside=one))
-        else:
-            other_deed = other_wording.full.format(other_value, s=plural(other.value["median"], ""))
-        return f"{first.words}{first.comma} {deed}, and {second.words}{second.comma} {other_deed}"
-
-    def _stressed_value_text(self, variant: ComparedVariant, row: ComparedMetric, beside: ComparedVariant) -> str:
-        """Return "none" for 0, "only 1 s" for less than half of the other value, and otherwise the plain value."""
-        if self._is_none(variant.value, row):
-            return "none"
-        text = self._value_text(variant, row)
-        return f"only {text}" if 0 < 2 * variant.value["median"] < beside.value["median"] else text
-
-    def _value_text(self, variant: ComparedVariant, row: ComparedMetric) -> str:
-        value = variant.value
-        coverage = f" (in {value['seeds']} of {self._seeds} seeds)" if value["seeds"] < self._seeds else ""
-        return format_median(value, _unit_after_value(row), at_least="at least") + coverage
-
-    def _is_none(self, value: ColumnValue, row: ComparedMetric) -> bool:
-        """Return whether "none" can stand for a value: a count or a share that is exactly 0 in all seeds."""
-        if _unit_after_value(row) in PRINTED_UNITS or value["seeds"] < self._seeds:
-            return False
-        is_exact = not value["at_least"] and not value["upper_bound"]
-        return is_exact and value["median"] == value["max"] == 0
-
-    def _introduce(self, variant: ComparedVariant) -> _Mention:
-        """Return the words for a variant, and remember that the reader now knows it."""
-        label = _label_text([variant.label_part])
-        if label == "none":  # The sentences use this word for a value of 0.
-            label = 'the variant "none"'
-        is_new = variant.column not in self._introduced
-        self._introduced.append(variant.column)
-        if is_new and "fail" in variant.column["verdicts"]:
-            return _Mention(f"{label}, which {_failure_text(variant.column)}", comma=",")
-        return _Mention(label)
+    if document["is_interrupted"]:
+        return Conclusion("The comparison was interrupted, so it shows only the runs that had finished.")
+    named = document["named_metrics"]
+    ranked = _ranked_contrasts(document)
+    asked_for = [each for each in ranked if each.metric in (*FELT_METRICS, *named)]
+    worst = _worst_column(document)
+    if worst is not None and not (ranked and _explains(ranked[0], document["columns"][worst], document)):
+        loser, opening = worst, _verdict_sentence(document["columns"][worst], names[worst], document["seeds"])
+        told = seconds = asked_for[:1]
+    elif len(names) == 1:
+        return Conclusion(f"{names[0]} passed, and is the only variant.")
+    elif named and not asked_for:
+        return Conclusion(printable(f"No difference stands out from the noise, for clients or for {', '.join(named)}."))
+    elif not ranked:
+        return Conclusion("No difference stands out from the noise.")
+    elif ranked[0].metric in INTERNAL_WORK:
+        loser, opening = None, "For clients, no difference stands out from the noise."
+        told = seconds = ranked[:1]
+    else:
+        loser, opening = ranked[0].worse, _contrast_sentence(ranked[0], document, names)
+        seconds = _counterparts(ranked, named)[:1]
+        told = [ranked[0], *seconds]
+    sentences = [_contrast_sentence(each, document, names, is_reversal=each.better == loser) for each in seconds]
+    return Conclusion(printable(" ".join([opening, *sentences])), told)
 
 
-def _unit_after_value(row: ComparedMetric) -> str:
-    return "" if row["metric"] == "throughput" else row["unit"]  # The wording of throughput has its unit.
+def _ranked_contrasts(document: CompareDocument) -> list[Contrast]:
+    """Return the differences of the whole run and of the faults, the most important first."""
+    contrasts = []
+    for difference in document["differences"] + document["unproven_differences"]:
+        row = document["metrics"][difference["metric"]]
+        higher, lower = difference["higher"], difference["lower"]
+        worse, better = (higher, lower) if row["better"] == "lower" else (lower, higher)
+        if row["better"] and row["phase"] in (ALL, FAULTS):
+            contrasts.append(Contrast(row, worse, better, is_proven=difference in document["differences"]))
+    order = [*FELT_METRICS, *document["named_metrics"], *DESIGN_METRICS, *document["highlight"]]
+
+    def rank(contrast: Contrast) -> tuple[float, ...]:
+        row, worse, better, _is_proven = contrast
+        place = order.index(contrast.metric) if contrast.metric in order else len(order)
+        if _is_tolerated(contrast, document):
+            place = len(FELT_METRICS)
+        is_internal = contrast.metric in INTERNAL_WORK and contrast.metric not in document["named_metrics"]
+        # The first part of a label is what the user compares, and the others are the conditions.
+        is_of_condition = document["columns"][worse]["label"][0] == document["columns"][better]["label"][0]
+        # The total downtime leaves out the clients that a partition has isolated, so each side ranks as high.
+        is_part = bool(row["slice"]) and contrast.metric != "downtime"
+        size = abs(_median(row, worse) - _median(row, better))
+        return is_internal, place, is_of_condition, row["phase"] != ALL, is_part, -size
+
+    return sorted(contrasts, key=rank)
 
 
-def _wording(metric_name: str, variant: ComparedVariant) -> _Wording:
-    if metric_name == "availability" and variant.column["is_closed_loop"]:
-        return _Wording(f"was available for {{}} {OF_CLIENT_TIME}", "for {}")
-    return WORDINGS[metric_name]
+def _median(row: ComparedMetric, column: int) -> float:
+    value = row["values"][column]
+    assert value, "a difference needs two values"
+    return value["median"]
 
 
-def _scope_text(row: ComparedMetric) -> str:
-    """Return "on the minority side" or "in region eu during faults"."""
-    words = []
-    for part in row["slice"]:
-        if part in SIDES:
-            words.append(f"on the {slice_label(part)}")
-        elif part.startswith(REGION_PREFIX):
-            words.append(f"in {part}")
-        else:
-            words.append(f"({SLICE_LABELS.get(part, part)})")
-    if row["phase"] != "all":
-        words.append(PHASE_LABELS[row["phase"]])
-    return " ".join(words)
+def _is_tolerated(contrast: Contrast, document: CompareDocument) -> bool:
+    """Return whether this is an anomaly that the better variant has too, without failing: the designs allow it."""
+    has_failed = "fail" in document["columns"][contrast.better]["verdicts"]
+    return contrast.metric in ANOMALY_METRICS and _median(contrast.row, contrast.better) > 0 and not has_failed
 
 
-def _label_text(label: Sequence[LabelPart]) -> str:
-    """Return "tcc and hotspot=1". The name of a pattern needs no key."""
-    texts = []
-    for part in label:
-        setting = part["value"] if part["key"] == "pattern" else label_text([part])
-        texts.append(setting.replace('"', ""))  # Only TOML needs the quotes.
-    return " and ".join(texts)
+def _counterparts(ranked: Sequence[Contrast], named: Sequence[str]) -> list[Contrast]:
+    """Return the differences that may follow the first one, the best first.
+
+    If the same metric is the other way round elsewhere, as on the other side of a partition, the first one alone would
+    mislead. Next come the metrics that the user has named, and the price that clients pay for the better variant.
+    After damage to the data, any difference that clients of the same two variants feel will do.
+    """
+    first, *others = ranked
+    asked_for = [each for each in others if each.metric in named and first.metric not in named]
+    costs = [each for each in others if (each.worse, each.better) == (first.better, first.worse)]
+    opposites = [each for each in costs if each.metric == first.metric]
+    if first.metric in ANOMALY_METRICS:
+        costs += [each for each in others if (each.worse, each.better) == (first.worse, first.better)]
+    return opposites + asked_for + [each for each in costs if each.metric in CLIENT_METRICS]
 
 
-def _failure_text(column: ColumnSummary) -> str:
-    """Return words such as "failed the linearizable check". If only some seeds failed, add "in 2 of 9 seeds"."""
-    failed = column["verdicts"]["fail"]
-    seeds = sum(column["verdicts"].values())
-    # Name only what all failed seeds have violated. A missed threshold is listed under the name of its metric.
-    always = [name for name, count in column["violated"].items() if count == failed]
-    checks = [name for name in always if name not in METRICS]
-    names, noun = (checks, "check") if checks else (always, "threshold")
-    what = ""
-    if len(names) > MAX_NAMES:
-        what = f"{len(names)} {plural(len(names), noun)}"
-    elif names:
-        what = f"the {_listed(names)} {plural(len(names), noun)}"
-    how_often = f"in {failed} of {seeds} seeds" if failed < seeds else ""
-    return join_nonempty(" ", "failed", what, how_often)
+def cell_text(row: ComparedMetric, column: int, seeds: int) -> str:
+    """Return the median of one variant, or "-" if it has none. `seeds` is how many seeds ran."""
+    value, unit = row["values"][column], row["unit"]
+    if value is None:
+        return "-"
+    if value["at_least"]:
+        text = at_least_text(value["median"], unit)
+    elif measures_damage(row["metric"]) and not value["median"] and value["max"]:  # It would hide a rare loss.
+        text = f"0, at worst {value_text(value['max'], unit)}"
+    else:
+        text = median_text(value["median"], unit, value["upper_bound"])
+    return text if value["seeds"] == seeds else f"{text} in {value['seeds']} {plural(value['seeds'], 'seed')}"
 
 
-def _listed(names: Sequence[str]) -> str:
-    if len(names) > MAX_NAMES:
-        names = [*names[:MAX_NAMES], f"{len(names) - MAX_NAMES} more"]
-    *others, last = names
-    return join_nonempty(" and ", ", ".join(others), last)
-
-
-def _without_difference(metric_name: str, document: CompareDocument, *, has_enough_seeds: bool) -> Iterator[str]:
-    """Say why a metric that the user named shows no difference."""
-    compared: list[ColumnValue] = []
-    for row in document["metrics"]:
-        values = [value for value in row["values"] if value]
-        if row["metric"] == metric_name and len(values) > 1:
-            compared += values
-    if not compared:
-        yield f"{metric_name} was not compared: fewer than two variants measured it."
-    elif any(value["at_least"] for value in compared):
-        yield f"No difference in {metric_name} is proven: some of its medians are only lower bounds."
-    elif has_enough_seeds:
-        yield f"The medians of {metric_name} do not clearly differ. {WHY_UNCLEAR}"
-
-
-def _too_few_seeds(document: CompareDocument) -> str:
-    """Return a sentence if some variant has too few usable runs to prove a difference."""
-    needed, seeds = document["seeds_needed"], document["seeds"]
-    if seeds < needed:
-        count = "1 seed is" if seeds == 1 else f"{seeds} seeds are"
-        # We suggest two seeds more than are needed now. With more seeds, more metrics vary, and each of those metrics
-        # is another statistical test, which raises the number of seeds that we need.
-        return f"{count} too few to tell a difference from noise. Use --seeds {needed + 2} or more."
-    usable = min(
-        sum(column["verdicts"].values()) - column["verdicts"].get(RUN_ERROR_VERDICT, 0) - column["disturbed"]
-        for column in document["columns"]
+def _contrast_sentence(
+    contrast: Contrast, document: CompareDocument, names: Sequence[str], *, is_reversal: bool = False
+) -> str:
+    row = contrast.row
+    bad, good = (cell_text(row, column, document["seeds"]) for column in (contrast.worse, contrast.better))
+    scope = [f" on the {part} side" if part in SIDES else f" for {slice_label(part)}" for part in row["slice"]]
+    if row["phase"] != ALL:
+        scope.append(f" {PHASE_LABELS[row['phase']]}")
+    template = ("But " if is_reversal else "") + SENTENCES.get(contrast.metric, ANY_SENTENCE)
+    return template.format(
+        metric=contrast.metric if is_reversal else contrast.metric.capitalize(),
+        scope="".join(scope),
+        worse=names[contrast.worse],
+        better=names[contrast.better],
+        bad=bad,
+        good=good,
+        writes="write" if bad == "1" else "writes",
     )
-    if usable < needed:
-        return f"Only {usable} of {seeds} runs of one variant ended undisturbed: too few to find all differences."
-    return ""
+
+
+# Variants that did not pass.
+
+
+def worst_verdict(column: ColumnSummary) -> str:
+    """Return "error", "fail", "unknown" or "pass". A variant without any finished run has an error."""
+    return next((each for each in ("error", "fail", "unknown", "pass") if each in column["verdicts"]), "error")
+
+
+def _worst_column(document: CompareDocument) -> int | None:
+    """Return the number of the variant that most needs an explanation, or None if all have passed as expected."""
+    severities = [_severity(column) for column in document["columns"]]
+    return severities.index(max(severities)) if any(max(severities)) else None
+
+
+def _severity(column: ColumnSummary) -> tuple[bool, bool, bool]:
+    has_failed_check = any(name not in METRICS for name in column["violated"])
+    return bool(column["exit_code"]), has_failed_check, worst_verdict(column) != "pass"
+
+
+def _explains(contrast: Contrast, worst: ColumnSummary, document: CompareDocument) -> bool:
+    """Return whether a difference tells of damage in a variant that has failed as badly as the worst one."""
+    is_damage = contrast.metric in ANOMALY_METRICS and not _is_tolerated(contrast, document)
+    loser = document["columns"][contrast.worse]
+    return is_damage and worst_verdict(loser) == "fail" and _severity(loser) == _severity(worst)
+
+
+def _verdict_sentence(column: ColumnSummary, name: str, seeds: int) -> str:
+    verdict = worst_verdict(column)
+    for reason in column["died"].values():
+        return f"{name} crashed a worker process: {first_clause(reason)}."
+    if verdict == "pass":
+        return f"{name} passed, but is expected to fail."
+    if verdict == "fail" and column["violated"] and METRICS.keys() >= column["violated"].keys():
+        return f"{name} missed its threshold on {', '.join(column['violated'])}."
+    example = column["why"][verdict]
+    why = example["why"]
+    for check in column["violated"]:  # The gate names them.
+        why = why.removeprefix(f"{check}: ")
+    what = {"error": "could not run", "fail": "failed", "unknown": "was inconclusive"}[verdict]
+    seed = f" with seed {example['seed']}" if seeds > 1 else ""
+    return f"{name} {what}{seed}: {first_clause(why)}."

@@ -13,11 +13,9 @@ allows is not called a bound here, but a *limit*.
 
 import math
 import re
-from collections.abc import Collection
 
 from chaosctl.analysis.facts.phases import MAJORITY, MINORITY, side_label
 from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue
-from chaosctl.recording.files.search_documents import ColumnValue
 from chaosctl.recording.files.verdict_document import ThresholdResult
 from chaosctl.support.text import bounds_in_hundredths, with_unit
 from chaosctl.support.units import NS_PER_S
@@ -72,13 +70,6 @@ def format_metric(value: float | None, unit: str) -> str:
         return f"{percent:g} %"
     digits = format_number(value)
     return with_unit(digits, unit) if unit in PRINTED_UNITS else digits
-
-
-def format_compared(value: float | None, unit: str) -> str:
-    """Format a value that stands beside others: with three significant digits, or as in a table if it is a share."""
-    if value is not None and unit != "share":
-        value = float(f"{value:.3g}") if abs(value) < 1000 else round(value)
-    return format_metric(value, unit)
 
 
 def format_rounded(value: float, unit: str) -> str:
@@ -153,12 +144,6 @@ def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, u
     return format_rounded(number, unit)
 
 
-def format_median(value: ColumnValue, unit: str, at_least: str = ">=") -> str:
-    """Format the median of one variant in a comparison. `at_least` comes before a lower bound."""
-    text = format_compared(value["median"], unit)
-    return f"{at_least} {text}" if value["at_least"] else with_uncertainty(text, value["median"], value["upper_bound"])
-
-
 def with_uncertainty(
     text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False, bound_f: str = ""
 ) -> str:
@@ -207,14 +192,6 @@ def slice_label(name: str) -> str:
     return SLICE_LABELS.get(name, name)
 
 
-def format_ratio(ratio: float) -> str:
-    """Format a new value relative to an old one: "+25 %", or from twice as much on, "35 times"."""
-    if ratio >= 2:
-        rounded = float(f"{ratio:.2g}")
-        return f"{format_number(rounded)} times"
-    return f"{round(100 * (ratio - 1), 1):+zg} %"
-
-
 def format_limits(minimum: float | None, maximum: float | None, unit: str, *, strict: bool = False) -> str:
     """Return what a threshold asks for: "at least 95 %", "below 1 s", "exactly 0"."""
     if minimum is not None and minimum == maximum:
@@ -243,27 +220,9 @@ def format_number(value: float) -> str:
     return f"{value:.4g}"
 
 
-def with_deadline(metric: str, timeouts_s: Collection[float]) -> str:
-    """Return a metric's label: "availability, timeout 0.5 s" for availability, and the plain name for other metrics.
-
-    An answer counts as available only within the client's timeout, so the label names it. `timeouts_s` has the timeouts
-    of all runs that share the label. If they differ, the label names none.
-    """
-    if metric != "availability" or len(timeouts_s) != 1:
-        return metric
-    (timeout_s,) = timeouts_s
-    return f"{metric}, timeout {timeout_s:g} s"
-
-
 def region_label(region: str | None) -> str:
     """Return "region eu", as in the keys of comparisons and baselines, or "" for all regions."""
     return REGION_PREFIX + region if region else ""
-
-
-def scope_label(metric: str, *, is_closed_loop: bool) -> str:
-    """Return what the overall value of a metric covers: "whole run", or "of operations, whole run"."""
-    whole = OF_CLIENT_TIME if is_closed_loop else "of operations"
-    return join_nonempty(", ", whole if metric == "availability" else "", PHASE_LABELS["all"])
 
 
 def _three_digits(value: float) -> str:

@@ -6,7 +6,7 @@ one significance level (Bonferroni).
 """
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import combinations
 from statistics import median
 from typing import NamedTuple
@@ -22,15 +22,17 @@ from chaosctl.search.statistics import ALPHA, Sample, difference_p_value, seeds_
 from chaosctl.search.tolerance import tolerated_difference
 
 METRICS_DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
-"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
+"""Also tested for the time of the faults. For the others only the whole run counts, as they can outlast a fault."""
 
 SHOWN_SLICES = {*SIDES, "ok", "fail", "info"}
 """`--metric` shows the slices by side of a partition and by outcome, and those by region."""
 
 
-def is_shown_on_request(slices: Collection[str]) -> bool:
-    """Return whether `--metric` shows a value. Only `--json` has those by operation."""
-    return all(part in SHOWN_SLICES or part.startswith(REGION_PREFIX) for part in slices)
+def is_shown_on_request(metric: ComparedMetric) -> bool:
+    """Return whether `--metric` shows a value. Only `--json` has those by operation, and the phases of a side."""
+    if metric["phase"] != ALL and not set(metric["slice"]).isdisjoint(SIDES):  # A side exists only during its fault.
+        return False
+    return all(part in SHOWN_SLICES or part.startswith(REGION_PREFIX) for part in metric["slice"])
 
 
 class Values(NamedTuple):
@@ -59,27 +61,46 @@ class Values(NamedTuple):
         return median(self.measured.values()) == median(self.at_most.values())
 
 
+class Differences(NamedTuple):
+    """The keys `differences`, `unproven_differences` and `seeds_needed` of a `CompareDocument`."""
+
+    significant: list[Difference]
+    unproven: list[Difference]
+    seeds_needed: int
+
+
 def find_differences(
     columns: Sequence[Column], metrics: Sequence[ComparedMetric], named: Collection[str], tolerance: float
-) -> tuple[list[Difference], int]:
-    """Return the significant differences, and the fewest seeds with which there can be any."""
+) -> Differences:
+    """Return the differences of the metrics that every comparison tests, and of the `named` ones."""
     pairs = [(a, b) for a, b in combinations(range(len(columns)), 2) if _differ_in_one_thing(columns[a], columns[b])]
     tests = []
+    separate = []
     for index, metric in enumerate(metrics):
         if not _is_tested(metric, named):
             continue
         values = [_undisturbed_values(metric, column) for column in columns]
-        medians = {column: value["median"] for column, value in enumerate(metric["values"]) if value}
-        for a, b in pairs:
-            one, other = values[a], values[b]
-            if one.measured and other.measured and (one.measured, one.at_most) != (other.measured, other.at_most):
-                higher, lower = (a, b) if medians[a] > medians[b] else (b, a)
-                p_value = 1.0
-                if is_clearly_higher(values[higher], values[lower], tolerance, metric["unit"], metric["better"]):
-                    p_value = difference_p_value(values[higher].measured, values[lower].at_most)
-                tests.append((Difference(metric=index, higher=higher, lower=lower), p_value))
+        for higher, lower in _unequal_pairs(metric, values, pairs):
+            difference = Difference(metric=index, higher=higher, lower=lower)
+            high, low = values[higher], values[lower]
+            is_clear = is_clearly_higher(high, low, tolerance, metric["unit"], metric["better"])
+            tests.append((difference, difference_p_value(high.measured, low.at_most) if is_clear else 1.0))
+            if is_clear and min(high.measured.values()) > max(low.at_most.values()):
+                separate.append(difference)
     alpha = ALPHA / max(1, len(tests))
-    return [difference for difference, p_value in tests if p_value <= alpha], seeds_needed(alpha)
+    significant = [difference for difference, p_value in tests if p_value <= alpha]
+    return Differences(significant, [each for each in separate if each not in significant], seeds_needed(alpha))
+
+
+def _unequal_pairs(
+    metric: ComparedMetric, values: Sequence[Values], pairs: Sequence[tuple[int, int]]
+) -> Iterator[tuple[int, int]]:
+    """Yield the pairs of columns that both have values, but not the same ones. The higher median comes first."""
+    medians = {column: value["median"] for column, value in enumerate(metric["values"]) if value}
+    for a, b in pairs:
+        one, other = values[a], values[b]
+        if one.measured and other.measured and (one.measured, one.at_most) != (other.measured, other.at_most):
+            yield (a, b) if medians[a] > medians[b] else (b, a)
 
 
 def is_clearly_higher(higher: Values, lower: Values, tolerance: float, unit: str, better: str) -> bool:
@@ -99,10 +120,11 @@ def _is_tested(metric: ComparedMetric, named: Collection[str]) -> bool:
     """Every test makes the others stricter, so only a metric that the user names is tested in all phases."""
     name, slices = metric["metric"], set(metric["slice"])
     if name in named:
-        return is_shown_on_request(slices)
-    if metric["phase"] == FAULTS and name in METRICS_DURING_FAULTS:
-        return not slices or (name == "availability" and slices.issubset(SIDES))
-    return metric["phase"] == ALL and not slices
+        return is_shown_on_request(metric)
+    if metric["phase"] == FAULTS:
+        return name in METRICS_DURING_FAULTS and not slices
+    is_side = name in ("availability", "downtime") and slices.issubset(SIDES)
+    return metric["phase"] == ALL and (not slices or is_side)
 
 
 def _undisturbed_values(metric: ComparedMetric, column: Column) -> Values:

@@ -20,8 +20,8 @@ from chaosctl.recording.files.search_documents import Series
 from chaosctl.recording.spans import Span
 from chaosctl.runner.result import RunResult
 
-MAX_WINDOWS = 60
-"""With one character for each window, a series and its label fit a terminal of 80 columns."""
+MAX_WINDOWS = 48
+"""The strip of a screen has this many cells."""
 
 ROUND_LENGTHS_NS: list[int] = [size * 10**power for power in range(15) for size in (100, 125, 200, 250, 500)]
 """The lengths that a window may have, shortest first."""

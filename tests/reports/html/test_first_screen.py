@@ -9,15 +9,12 @@ import pytest
 from selenium.webdriver.common.by import By
 
 from chaosctl.reports.html import log, page
-from chaosctl.reports.html.compare_table import variant_table
 from chaosctl.reports.html.plots import Scale, availability_spans
 from chaosctl.reports.html.tracks import tracks_of
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.timeline.facts import facts_about_clients
-from chaosctl.search.compare.document import as_document
 from chaosctl.support.units import NS_PER_MS
 from tests.analysis.metrics.run_builder import END_MS, RunBuilder
-from tests.search.compare.comparisons import comparison_of, make_result
 
 pytestmark = pytest.mark.xdist_group("browser")
 
@@ -91,22 +88,6 @@ def test_a_shortened_log_keeps_the_rows_around_faults_and_evidence(store, monkey
     assert 100 not in kept
 
 
-@pytest.mark.parametrize(("seeds", "rating"), [(2, ""), (12, "worse")])
-def test_damage_and_unavailability_always_have_their_colour_but_worse_needs_enough_seeds(seeds, rating):
-    safe = [make_result(seed, lost_writes__all=0, availability__all=0.6) for seed in range(seeds)]
-    available = [make_result(seed, "fail", lost_writes__all=9, availability__all=1) for seed in range(seeds)]
-    groups = variant_table(as_document(comparison_of(safe, available)), {}).groups
-    assert list(groups) == ["Consistency", "Downtime", "Availability", "Cost"]
-    assert [(cell.tone, cell.rating) for cell in groups["Consistency"][-1].cells] == [("", ""), ("red", rating)]
-    assert [(cell.tone, cell.rating) for cell in groups["Availability"][0].cells] == [("amber", rating), ("", "")]
-
-
-def test_damage_in_a_single_seed_is_red_although_the_median_has_none():
-    rare = [make_result(seed, overdraft__all=5 if seed == 3 else 0) for seed in range(9)]
-    overdraft = variant_table(as_document(comparison_of(rare, rare)), {}).groups["Consistency"][-1]
-    assert [(cell.text, cell.spread, cell.tone) for cell in overdraft.cells] == [("0", "0 to 5", "red")] * 2
-
-
 @pytest.mark.rows(quick=2)
 @pytest.mark.parametrize("calls_ms", [range(0, END_MS, 50), [*range(0, 1500, 50), 4000, 4500], range(0, 2500, 50)])
 def test_table_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
@@ -124,9 +105,3 @@ def test_table_bar_and_timeline_give_an_outage_the_same_length(store, calls_ms):
 def test_an_expected_verdict_has_a_tick(store, verdict, as_expected):
     html = page.render(store(RunBuilder().call(0, 5), {"verdict": verdict, "as_expected": as_expected}))
     assert ('class="pill pass">✓' in html) == as_expected
-
-
-def test_two_rows_of_one_metric_both_name_their_phase():
-    column = [make_result(0, latency_p50__all=5, latency_p50__faults=9)]
-    document = as_document(comparison_of(column, column)) | {"named_metrics": ["latency-p50"]}
-    assert {row.phase for row in variant_table(document, {}).groups["Cost"]} == {"during faults", "whole run"}

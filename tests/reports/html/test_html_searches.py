@@ -44,15 +44,10 @@ def open_page_of(browser, tmp_path):
 
 def test_comparison_has_table_and_plots(open_page_of):
     browser = open_page_of("compare", "--vary", "system.nodes=3,5,1", "--seeds", "6")
-    heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, ".compared thead th")]
-    assert len(heads) == 3
-    assert "nodes=5 FAIL" in heads[1]
+    assert "nodes=5" in browser.find_element(By.CSS_SELECTOR, ".gate .fail").text
     assert len(browser.find_elements(By.CSS_SELECTOR, ".strip:has(.available)")) == 3
     assert len(browser.find_elements(By.CSS_SELECTOR, ".lines .median")) >= 2
-
-    browser.find_element(By.ID, "changes").click()
-    changed = "//tr[th[contains(., 'messages-per-operation')]]/td[2]"
-    assert "[" in browser.find_element(By.XPATH, changed).text, "a change comes with its interval"
+    assert "messages-per-operation" in browser.find_element(By.ID, "all-metrics").text
 
     browser.find_elements(By.PARTIAL_LINK_TEXT, "seed")[1].click()
     assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
@@ -64,7 +59,7 @@ def test_sixteen_variants_fit_1280_pixels(browser, tmp_path):
     file.write_text(compare_page(as_document(comparison), {}), encoding="utf-8")
     browser.get(file.as_uri())
     assert browser.execute_script(CUT_OFF) == []
-    cells = browser.find_elements(By.XPATH, "//tr[th[contains(., 'throughput')]]/td")
+    cells = browser.find_elements(By.CSS_SELECTOR, ".screen .numbers tbody td")
     assert [cell.text for cell in cells] == [f"{100_000 + number}/s" for number in range(16)]
 
 

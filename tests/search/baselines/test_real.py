@@ -232,11 +232,11 @@ def test_a_job_repeats_only_a_run_that_looks_worse(chaosctl):
 
     assert "can detect about" in chaosctl("--baseline", [SAME], exit_code=0)
     assert "Downtime rose" in chaosctl("--baseline", [SLOWER] * RUN_COUNT, exit_code=1)
-    assert "Changed: workload.rate" in chaosctl("--baseline --set workload.rate=50", [SAME], exit_code=4)
+    assert "? workload.rate" in chaosctl("--baseline --set workload.rate=50", [SAME], exit_code=4)
 
     assert "--save-baseline" not in chaosctl("--baseline", [SLOWER, FAILING], exit_code=1)
     assert "FAIL" in CliRunner().invoke(app, "report results/one/latest").stdout
-    assert " s before, " in chaosctl("--save-baseline", [SLOWER] * RUN_COUNT, exit_code=0)
+    assert "Downtime" in chaosctl("--save-baseline", [SLOWER] * RUN_COUNT, exit_code=0)
 
 
 @pytest.mark.parametrize("versions", [[FAILING], [SAME, FAILING]])

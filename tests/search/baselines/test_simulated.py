@@ -16,9 +16,9 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.experiment.load import load, load_file
 from chaosctl.recording.files.folder import LAST_COMMAND_FILE
-from chaosctl.recording.files.search_documents import BaselineComparison
-from chaosctl.reports.searches.baseline_text import render
-from chaosctl.reports.wording.symbols import symbols_for
+from chaosctl.recording.files.stored_run import read_run
+from chaosctl.reports.screen.baseline import saved_text
+from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import make_plan
 from chaosctl.search.baselines.experiment_edits import edits_between
@@ -104,8 +104,7 @@ def test_insignificant_change_is_reported():
     changes = find_changes(
         make_baseline(failover_time__all=before), make_baseline(failover_time__all=now), tolerance=None
     )
-    text = render(BaselineComparison(experiment="x", file="x", worse=0, changes=changes), symbols_for("utf-8"))
-    assert "This is within noise: the seeds of the baseline gave 5 s to 24 s" in text
+    assert [(change.is_worse, change.spread) for change in changes] == [(False, (5, 24))]
 
 
 @pytest.mark.parametrize(("missing", "worse"), [(8, False), (SEED_COUNT, True)])
@@ -113,8 +112,7 @@ def test_metric_missing_from_most_seeds_is_worse(missing, worse):
     now = [None] * missing + [1.0] * (SEED_COUNT - missing)
     changes = find_changes(make_baseline(failover_time__all=1.0), make_baseline(failover_time__all=now), tolerance=None)
     assert [change.is_worse for change in changes] == [worse]
-    text = render(BaselineComparison(experiment="x", file="x", worse=worse, changes=changes), symbols_for("utf-8"))
-    assert ("no longer have a value" if worse else "fewer seeds have a value: failover-time") in text
+    assert changes[0].lost_seeds == missing
 
 
 @pytest.mark.parametrize(("unended_before", "unended_now", "worse"), [(0, 20, True), (0, 1, False), (20, 20, False)])
@@ -153,24 +151,12 @@ def test_change_has_size_phase_and_worst_seed():
     now = make_baseline(availability__faults=[0.8] * 3 + [0.2] + [0.8] * (SEED_COUNT - 4))
     changes = find_changes(make_baseline(availability__faults=0.9), now, tolerance=None)
     assert [(change.phase, change.seed, change.before, change.now) for change in changes] == [("faults", 3, 0.9, 0.8)]
-    text = render(BaselineComparison(experiment="x", file="x.toml", worse=1, changes=changes), symbols_for("utf-8"))
-    assert "Availability (during faults) fell from 90 % to 80 %." in text
-    assert re.search(r"availability \(during faults\) +90 % +80 % +-10 points", text)
-    assert "chaosctl run --simulate --seed 3 x.toml" in text
 
 
-@pytest.mark.parametrize(
-    ("metric", "now", "sentence"),
-    [
-        ("availability__all", 0.9996, "Availability fell from 100 % to 99.96 %."),
-        ("failover_time__all", [0.5] * 5 + [None] * 15, "Failover-time: 15 of 20 seeds no longer have a value."),
-    ],
-)
-def test_the_sentence_names_what_got_worse(metric, now, sentence):
-    changes = find_changes(make_baseline(**{metric: 1.0}), make_baseline(**{metric: now}), tolerance=0)
-    assert sentence in render(
-        BaselineComparison(experiment="x", file="x", worse=1, changes=changes), symbols_for("utf-8")
-    )
+def test_a_small_change_has_enough_digits_to_be_seen():
+    changes = find_changes(make_baseline(downtime__all=0.191), make_baseline(downtime__all=0.194), tolerance=0)
+    before, now = map(float, re.findall(r"([\d.]+) s\b", saved_text(Path("x"), changes)))
+    assert before < now
 
 
 def test_equal_results_have_no_changes():
@@ -254,13 +240,17 @@ def chaosctl(saved, tmp_path, monkeypatch):
     return invoke
 
 
+def last_screen():
+    return screen_of(read_run(Path("results/ask/latest").resolve()))
+
+
 @pytest.mark.thorough
 def test_unchanged_code_is_not_worse(chaosctl):
 
     result = chaosctl("run", "--simulate", "--quiet", "--baseline")
 
     assert result.exit_code == 0
-    assert "ask is not worse than its baseline" in result.stdout
+    assert ("pass", "baseline") in [line[:2] for line in last_screen().gate]
 
 
 def test_a_downtime_is_worse_only_beyond_the_upper_bound_of_its_baseline():
@@ -279,8 +269,8 @@ def test_regression_exits_1(chaosctl, tmp_path):
     result = chaosctl("run", "--simulate", "--seed", "0", "--baseline")
 
     assert result.exit_code == 1
-    assert "latency-p50" in result.stdout
-    assert "2 times" in result.stdout
+    assert last_screen().gate[0][:2] == ("fail", "latency-p50")
+    assert re.findall(r"\d+ ms", last_screen().gate[0].value) == ["1 ms", "2 ms"]
 
 
 @pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
@@ -346,31 +336,20 @@ def test_all_outputs_agree_on_a_regression(chaosctl, tmp_path, monkeypatch):
     result = chaosctl("run", "--simulate", "--baseline")
 
     assert result.exit_code == 1
-    first, sentence, _, _, *metrics = result.stdout.splitlines()
-    assert first.endswith("FAIL  ask is worse than its baseline")
-    assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
-    assert [line.split()[0] for line in metrics[:2]] == ["availability", "latency-p50"]  # Although it changed less.
-    assert f"commit a new baseline: chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
+    screen = last_screen()
+    assert (screen.headline.result, screen.headline.label) == ("fail", "FAIL")
+    assert [line.name for line in screen.gate[:2]] == ["availability", "latency-p50"]  # Although it changed less.
+    assert screen.commands[1].text == f"chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}"
+    assert re.search("::error file=ask.toml,.*[Aa]vailability", result.stderr)
 
-    summary = (tmp_path / "summary.md").read_text()
-    assert summary.startswith("## ✗ FAIL: ask is worse than its baseline")
-    assert "PASS" not in summary
-    assert "::error file=ask.toml,line=1,title=Worse than the baseline::Availability fell" in result.stderr
-
-    assert_stored_run_reports_the_regression(tmp_path, result.stdout, sentence.strip())
-
-
-def assert_stored_run_reports_the_regression(tmp_path, stdout, sentence):
-    """Assert that `chaosctl report` repeats the text of the run, and that its other formats agree."""
     report = ["report", "--results", str(tmp_path / "results")]
-    assert CliRunner().invoke(app, report).stdout == stdout
     assert json.loads(CliRunner().invoke(app, [*report, "--json", "--all"]).stdout)["baseline"]["worse"] == 2
     assert CliRunner().invoke(app, [*report, "--junit", "junit.xml", "--html"]).exit_code == 0
-    (folder,) = tmp_path.glob("results/ask/2*")
     assert 'failures="1"' in Path("junit.xml").read_text()
-    page = (folder / "report.html").read_text()
-    assert "<title>fail: ask is worse than its baseline</title>" in page
-    assert page.index(sentence) < page.index("latency-p50") < page.index("PASS")
+    files = [Path("summary.md"), Path("results/ask/latest/report.html")]
+    for text in (result.stdout, CliRunner().invoke(app, report).stdout, *(file.read_text() for file in files)):
+        assert "FAIL" in text
+        assert "PASS" not in text, "the run and its baseline have one verdict"
 
 
 def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
@@ -381,7 +360,7 @@ def test_a_metric_that_was_not_compared_is_named(chaosctl, tmp_path):
 
     assert result.exit_code == 4
     assert "no longer measured: mine.py." in result.stdout
-    assert "the baseline has no value: throughput." in " ".join(result.stdout.split())
+    assert any("throughput" in note.text for note in last_screen().notes if note.label == "Untested")
 
 
 def test_a_baseline_has_one_line_per_seed_and_metric(saved):
@@ -399,7 +378,7 @@ def test_more_internal_work_is_listed_but_fails_only_if_the_file_names_it(chaosc
 
     assert result.exit_code == exit_code
     assert "messages-per-operation" in result.stdout, "each phase asks five acceptors instead of three"
-    assert "Changed: system.nodes was 3, now 5." in result.stdout
+    assert any("system.nodes" in note.text for note in last_screen().notes)
     assert ("--set system.nodes=5" in result.stdout) == bool(exit_code), (
         "the suggested run is the one that was measured"
     )
@@ -411,14 +390,13 @@ def test_other_conditions_are_unknown_in_all_outputs(chaosctl, tmp_path):
     for edit in (crash, "grace=60ms", "network.latency=2ms", "workload.rate=60", "disk.sync=1ms", "duration=400ms"):
         result = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", edit)
         assert result.exit_code == 4, edit
-        assert f"Changed: {edit.partition('=')[0]}" in result.stdout
-        assert f"chaosctl run --simulate --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
+        assert any(line.name.startswith(edit.partition("=")[0]) for line in last_screen().gate), edit
 
-    assert "UNKNOWN: ask cannot be compared" in CliRunner().invoke(app, ["report", "--markdown"]).stdout
+    assert "UNKNOWN: ask" in CliRunner().invoke(app, ["report", "--markdown"]).stdout
     CliRunner().invoke(app, ["report", "--junit", "junit.xml", "--html"])
     assert 'errors="1"' in Path("junit.xml").read_text()
     for page in ("ask/latest/report.html", "index.html"):
-        assert "cannot be compared with its baseline" in (tmp_path / "results" / page).read_text()
+        assert last_screen().answer in (tmp_path / "results" / page).read_text()
 
 
 def test_a_failed_run_is_printed_before_more_seeds_run(chaosctl, monkeypatch):
@@ -454,4 +432,4 @@ def test_a_failed_seed_is_recorded_and_never_saved(chaosctl, option):
 @pytest.mark.thorough
 def test_saving_prints_the_old_and_the_new_values(chaosctl):
     result = chaosctl("run", "--simulate", "--seed", "0", "--save-baseline", "--set", "network.latency=2ms")
-    assert re.search(r"latency-p50: \S+ ms before, \S+ ms now", result.stderr)
+    assert re.search(r"(?i)latency-p50 \D+ \d+ ms \D+ \d+ ms", result.stderr)

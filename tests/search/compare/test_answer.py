@@ -1,62 +1,69 @@
-"""A comparison begins with its largest differences, and claims none that chance explains."""
+"""A comparison begins with the largest difference that a client can feel, and claims none that chance explains."""
 
 import re
 from random import Random
 
 import pytest
 
+from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.html.compare_page import compare_page
-from chaosctl.reports.searches.compare_answer import sentences
-from chaosctl.reports.searches.compare_text import render, render_markdown
-from chaosctl.reports.wording.symbols import ASCII
+from chaosctl.reports.screen.layout import COLUMNS, ROWS, screen_text
+from chaosctl.reports.searches.compare_answer import answer_of
+from chaosctl.reports.searches.compare_screen import compare_screen, variant_names
 from chaosctl.search.compare.document import as_document
 from tests.search.compare.comparisons import comparison_of, label, make_result
 
-ANSWER = "With hotspot=1, tcc completed 487 operations per second, and xa only 125"
+GOOD_AND_BAD = {
+    "lost-writes": (0, 1),
+    "downtime": (0.3, 0.4),
+    "availability": (0.9, 0.7),
+    "latency-p50": (2, 20),
+    "throughput": (900, 3),
+    "messages-per-operation": (1, 1000),
+}
+"""In the order of their importance, although each differs more than the one before it."""
 
 
 def column_of(seeds=10, **arguments):
     return [make_result(seed, **arguments) for seed in range(seeds)]
 
 
-def contention(seeds=10, named=()):
-    rates = {("xa", "1"): 125, ("xa", "8"): 900, ("tcc", "1"): 487, ("tcc", "8"): 450}
-    columns = [
-        column_of(seeds, throughput__all=rate, leader_changes__all=10 if name == "xa" else 11, availability__all=1)
-        for (name, _), rate in rates.items()
-    ]
-    comparison = comparison_of(*columns)
-    for column, (name, hot) in zip(comparison.columns, rates, strict=True):
-        column.label = label(name) + label(hot, key="hotspot")
-    return as_document(comparison, named)
+def told(*columns, named=()):
+    """Return the metric, the worse and the better column of each difference in the answer."""
+    document = as_document(comparison_of(*columns), named)
+    answer = answer_of(document, variant_names(document))
+    return [(each.metric, each.worse, each.better) for each in answer.contrasts]
 
 
-def test_every_format_begins_with_the_largest_difference():
-    document = contention()
-    assert render(document, ASCII, 120).startswith(ANSWER)
-    assert render_markdown(document).replace("\\", "").startswith(ANSWER)
-    assert ANSWER in compare_page(document, {}).partition("<table")[0]
+def screen_of(*columns, named=()):
+    return compare_screen(as_document(comparison_of(*columns), named))
 
 
-def test_a_setting_with_another_winner_is_named():
-    assert sentences(contention())[1:] == ["With hotspot=8, tcc completed 450 operations per second, and xa 900."]
+@pytest.mark.parametrize("first", range(len(GOOD_AND_BAD)))
+def test_the_answer_is_the_most_important_difference_even_with_one_seed(first):
+    names = list(GOOD_AND_BAD)[first:]
+    good, bad = ({f"{name}/all": GOOD_AND_BAD[name][side] for name in names} for side in (0, 1))
+    assert told(column_of(1, **good), column_of(1, **bad))[0] == (names[0], 1, 0)
 
 
-def test_named_metrics_come_first_whatever_they_show():
-    document = contention(named=["leader-changes", "availability", "lost-writes"])
-    assert sentences(document) == [
-        "With hotspot=1, tcc had 11 successful elections, and xa 10 (medians of 10 seeds).",
-        "The medians of availability do not clearly differ. Any difference is negligible, or may be noise.",
-        "lost-writes was not compared: fewer than two variants measured it.",
-    ]
-    rows = re.findall(r'<th scope="row">([\w-]+)', compare_page(document, {}))
-    assert {"leader-changes", "availability", "throughput"} <= set(rows)
+def test_the_page_has_the_answer_of_the_screen():
+    document = as_document(comparison_of(column_of(1, lost_writes__all=0), column_of(1, lost_writes__all=46)))
+    assert compare_screen(document).answer in compare_page(document, {}).partition("<table")[0]
 
 
-def test_too_few_seeds_are_named_with_a_number_that_suffices():
-    (sentence,) = sentences(contention(seeds=3))
-    assert sentence.startswith("3 seeds are too few")
-    assert sentences(contention(seeds=int(re.search(r"--seeds (\d+)", sentence)[1])))[0].startswith(ANSWER)
+def test_too_few_seeds_are_a_note_with_a_number_that_suffices():
+    def notes_with(seeds):
+        return screen_of(column_of(seeds, throughput__all=1), column_of(seeds, throughput__all=2)).notes
+
+    (note,) = notes_with(3)
+    assert not notes_with(int(re.search(r"--seeds (\d+)", note.text)[1]))
+
+
+def test_medians_of_seeds_that_overlap_are_no_answer():
+    one, other = (
+        [make_result(seed, downtime__all=s) for seed, s in enumerate(each)] for each in ([1, 2, 9], [3, 4, 5])
+    )
+    assert not told(one, other)
 
 
 @pytest.mark.thorough
@@ -73,80 +80,82 @@ def test_equal_systems_show_no_difference():
 
 
 def test_a_tiny_shift_in_every_seed_is_no_difference():
-    document = as_document(comparison_of(column_of(throughput__all=30), column_of(throughput__all=30.01)))
-    assert "no median clearly differs" in sentences(document)[0]
+    assert not told(column_of(throughput__all=30), column_of(throughput__all=30.01))
 
 
 def test_a_lower_bound_is_never_the_lower_value():
-    unended = column_of(recovery_after_fault__all=1)
+    unended = column_of(downtime__all=1)
     for result in unended:
-        result.lower_bounds = ("recovery-after-fault/all",)
-    assert not as_document(comparison_of(unended, column_of(recovery_after_fault__all=2)))["differences"]
-    assert (
-        "in at least 1 s" in sentences(as_document(comparison_of(unended, column_of(recovery_after_fault__all=0.5))))[0]
-    )
+        result.lower_bounds = ("downtime/all",)
+    assert not told(unended, column_of(downtime__all=2))
+    assert "≥ 1.00 s" in screen_of(unended, column_of(downtime__all=0.5)).answer
 
 
 def test_a_busy_machine_makes_no_difference():
     disturbed = column_of(throughput__all=1)
     for result in disturbed:
         result.is_disturbed = True
-    (sentence,) = sentences(as_document(comparison_of(disturbed, column_of(throughput__all=2))))
-    assert sentence.startswith("Only 0 of 10 runs")
-
-
-def test_a_fast_variant_that_failed_is_marked():
-    document = as_document(comparison_of(column_of(throughput__all=1), column_of(verdict="fail", throughput__all=2)))
-    assert sentences(document)[0].startswith("column-1, which failed, completed 2 operations")
-    assert '<b>column-1</b> <span class="pill fail">' in compare_page(document, {})
+    assert not told(disturbed, column_of(throughput__all=2))
+    (note,) = screen_of(disturbed, column_of(throughput__all=2)).notes
+    assert note.text.startswith("column-0")
 
 
 def test_a_trade_off_takes_two_sentences():
-    safe = column_of(lost_writes__all=0, availability__faults__minority=0, latency_p95__faults=500)
-    fast = column_of(lost_writes__all=46, availability__faults__minority=1, latency_p95__faults=2)
-    assert sentences(as_document(comparison_of(safe, fast))) == [
-        "column-1 lost 46 acknowledged writes, and column-0 none (medians of 10 seeds).",
-        "In return, column-1 served 100 % of the operations on the minority side during faults, and column-0 none.",
-    ]
+    safe = column_of(lost_writes__all=0, downtime__all=0.1, availability__all=0.6)
+    fast = column_of(lost_writes__all=46, downtime__all=0.2, availability__all=1)
+    assert told(safe, fast) == [("lost-writes", 1, 0), ("availability", 0, 1)]
 
 
-def test_a_rare_loss_is_not_called_none():
-    rare = [*column_of(9, lost_writes__all=0), make_result(9, "fail", lost_writes__all=1)]
-    (sentence,) = sentences(as_document(comparison_of(rare, column_of(lost_writes__all=46))))
-    assert "column-0, which failed in 1 of 10 seeds, lost 0 " in sentence
+def test_an_outage_on_one_side_is_not_told_without_the_opposite_one():
+    left = column_of(downtime__all__minority=2, downtime__all__majority=0, latency_p50__all=9)
+    right = column_of(downtime__all__minority=0, downtime__all__majority=1, latency_p50__all=1)
+    assert told(left, right, named=["latency-p50"]) == [("downtime", 0, 1), ("downtime", 1, 0)]
+
+
+def test_a_named_metric_has_a_row_even_if_it_is_equal_and_other_equal_ones_have_none():
+    column = column_of(1, availability__all=1, leader_changes__all=3)
+    assert screen_of(column, column).table is None
+    assert screen_of(column, column, named=["leader-changes"]).table.rows == [["leader-changes", "3", "3"]]
+
+
+def test_a_rare_loss_is_not_hidden_by_the_median():
+    rare = [*column_of(9, lost_writes__all=0), make_result(9, "fail", lost_writes__all=5)]
+    screen = screen_of(column_of(lost_writes__all=0), rare)
+    assert screen.answer.startswith("column-1")
+    assert screen.table.rows == [["lost-writes", "0", "0, at worst 5"]]
 
 
 def test_a_failure_is_named_although_other_variants_differ_more():
-    columns = [column_of(throughput__all=rate, verdict="fail" if rate == 2 else "pass") for rate in (1, 2, 3)]
-    assert sentences(as_document(comparison_of(*columns)))[-1] == "column-1 failed."
+    screen = screen_of(
+        *(column_of(throughput__all=rate, verdict="fail" if rate == 2 else "pass") for rate in (1, 2, 3))
+    )
+    assert screen.answer.startswith("column-1")
+    assert screen.gate[0][:2] == (Verdict.FAIL, "column-1")
 
 
-def test_a_variant_named_none_gets_its_own_verb():
-    comparison = comparison_of(column_of(availability__all=0), column_of(availability__all=1))
-    comparison.columns[0].label = label("none")
-    assert 'and the variant "none" served 0 % of the operations' in sentences(as_document(comparison))[0]
-
-
-def test_the_downtime_comes_before_its_failover_and_a_latency_that_is_only_a_timeout():
-    hot = column_of(downtime__all=0.31, failover_time__all=0.27, latency_p50__faults=6)
-    cold = column_of(downtime__all=1.78, failover_time__all=1.77, latency_p50__faults=902)
-    for result in cold:
-        result.lower_bounds = ("latency-p50/faults",)
-    document = as_document(comparison_of(hot, cold))
-    document["highlight"] = ["failover-time"]
-    assert sentences(document)[0].startswith("column-1 was down for 1.78 s, and column-0 for only 0.31 s")
+@pytest.mark.rows(quick=2)
+@pytest.mark.parametrize(("count", "length"), [(7, 8), (2, 70), (3, 30), (10, 20)])
+def test_many_or_long_variants_fit_a_terminal_in_one_table(count, length):
+    columns = [column_of(1, downtime__all=number + 1, throughput__all=number) for number in range(count)]
+    comparison = comparison_of(*columns)
+    for number, column in enumerate(comparison.columns):
+        column.label = label(str(number).rjust(length, "x"))
+    lines = screen_text(compare_screen(as_document(comparison))).splitlines()
+    assert len(lines) <= ROWS
+    assert max(map(len, lines)) <= COLUMNS
+    assert all(any(f" {number + 1}.00 s" in line for line in lines[3:]) for number in range(count))
 
 
 @pytest.mark.rows(quick=1)
 @pytest.mark.parametrize("seeds", [4, 20])
 @pytest.mark.parametrize("is_worse_first", [False, True])
-def test_page_and_terminal_call_only_a_difference_beyond_the_tolerance_worse(seeds, is_worse_first):
+def test_only_a_difference_beyond_the_tolerance_is_rated(seeds, is_worse_first):
     good = column_of(seeds, latency_p50__faults=180, downtime__all=0.13)
     bad = column_of(seeds, latency_p50__faults=182, downtime__all=5.04)
     document = as_document(comparison_of(bad, good) if is_worse_first else comparison_of(good, bad))
     ratings = {metric["metric"]: metric["values"][1]["rating"] for metric in document["metrics"]}
     assert ratings == {"latency-p50": "", "downtime": "better" if is_worse_first else "worse"}
-    assert compare_page(document, {}).count("<em>worse</em>") == 1
+    assert re.findall("<td>(better|worse)</td>", compare_page(document, {})) == [ratings["downtime"]]
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ tests write the results by hand. `as_document` turns a comparison into what `--j
 """
 
 import json
-import re
 
 import msgspec
 import pytest
@@ -14,8 +13,10 @@ from typer.testing import CliRunner
 from chaosctl.analysis.metrics.clients import Window
 from chaosctl.cli.app import app
 from chaosctl.recording.files.search_documents import label_text
-from chaosctl.reports.searches.compare_text import render, render_markdown
-from chaosctl.reports.wording.symbols import ASCII, UNICODE
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.ci import markdown
+from chaosctl.reports.html.compare_page import compare_page
+from chaosctl.reports.searches.compare_screen import compare_screen, details_table
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, ColumnJob, Comparison, fill_columns, prepare_process_runs
 from chaosctl.search.compare.columns import list_columns
@@ -39,6 +40,10 @@ def rate(first, other, name="availability__all"):
     document = as_document(comparison_of(column_of(first), column_of(other)))
     _first_cell, other_cell = document["metrics"][0]["values"]
     return other_cell["rating"]
+
+
+def screen_of(*columns):
+    return compare_screen(as_document(comparison_of(*columns)))
 
 
 def run_compare(*arguments):
@@ -149,9 +154,7 @@ def test_lower_bound_is_marked():
     unended = [make_result(seed, failover_time__all=2.0) for seed in range(4)]
     for result in unended[:3]:
         result.lower_bounds = ("failover-time/all",)
-    text = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
-    assert ">= 2 s 20 times worse" in text
-    assert ">=: a lower bound" in text
+    assert screen_of(ended, unended).table.rows == [["failover-time", "0.10 s", "≥ 2.00 s"]]
 
 
 @pytest.mark.thorough
@@ -166,44 +169,15 @@ def test_a_lower_bound_is_never_rated_as_the_lower_value(unended_s, ratings):
 
 
 def test_partial_sample_shows_its_size():
-    text = render(as_document(comparison_of([make_result(0, failover_time__all=0.1), make_result(1)])), ASCII, 80)
-    assert "0.1 s [1]" in text
-
-
-def test_wide_table_is_split():
-    columns = [[make_result(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
-    document = as_document(comparison_of(*columns))
-    short, detailed = render(document, ASCII, 80), render(document, ASCII, 80, details=True)
-    for text in (short, detailed):
-        assert max(map(len, text.splitlines())) <= 80
-        assert all(f"column-{number}" in text for number in range(7))
-    assert short.count("column-0") == 1
-    assert detailed.count("column-0") == detailed.count("expected") > 1
-    assert render(document, ASCII, 400, details=True).count("column-0") == 1
-
-
-def test_short_table_layout():
-    fast = [make_result(0, failover_time__all=0.1, lost_writes__all=0)]
-    slow = [make_result(0, failover_time__all=0.4, lost_writes__all=0)]
-    document = as_document(comparison_of(fast, slow))
-    for column, pattern in zip(document["columns"], ("raft", "bully"), strict=True):
-        column["label"] = label(pattern, key="pattern")
-    table = [line.split() for line in render(document, ASCII, 80).split("\n\n")[1].splitlines()]
-    assert table == [
-        ["pattern", "raft", "bully"],
-        ["verdict", "pass", "pass"],
-        ["whole", "run"],
-        ["lost-writes", "0", "0"],
-        ["failover-time", "0.1", "s", "0.4", "s"],
-    ]
+    [[_name, cell]] = screen_of([make_result(0, failover_time__all=0.1), make_result(1)]).table.rows
+    assert cell == "0.10 s in 1 seed"
 
 
 def test_unexpected_column_is_explained():
-    document = as_document(comparison_of([make_result(0)], [make_result(0, "fail")]))
-    assert document["exit_code"] == ExitCode.REGRESSED
-    text = render(document, UNICODE, 80)
-    assert text.startswith("✗ NOT AS EXPECTED")
-    assert "column-1: fail, seed 0: said fail" in text
+    screen = screen_of([make_result(0)], [make_result(0, "fail")])
+    assert screen.headline.result is Verdict.FAIL
+    assert screen.answer.startswith("column-1")
+    assert "said fail" in screen.answer
 
 
 @pytest.mark.thorough
@@ -226,18 +200,16 @@ def test_worker_crash_is_reported():
     fill_columns(comparison, lambda jobs: ((job, JobFailure("no memory left")) for job in jobs), lambda _: None)
 
     assert comparison.exit_code is ExitCode.RUN_ERROR
-    assert "no memory left" in render(as_document(comparison), ASCII, 80)
+    assert "no memory left" in compare_screen(as_document(comparison)).answer
 
 
-def test_markdown_is_one_escaped_table():
-    document = as_document(
-        comparison_of([make_result(0, availability__all=0.5)], [make_result(0, availability__all=1.0)])
-    )
-    document["columns"][1]["label"] = label("a|b*")
-    text = render_markdown(document)
-    assert r"|  | column-0 | a\|b\* |" in text
-    assert "| whole run, availability, timeout 1 s | 50 % | 100 % |" in text
-    assert "| whole run, availability, timeout 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
+def test_labels_are_escaped():
+    document = as_document(comparison_of([make_result(0, downtime__all=0.5)], [make_result(0, downtime__all=1.0)]))
+    document["columns"][1]["label"] = label("a|<b>*\x1b")
+    text = markdown.table(details_table(document)) + markdown.screen_markdown(compare_screen(document))
+    assert text.count(r"a\|\<b\>\*") == 2, "in the table and in the answer"
+    assert "\x1b" not in text
+    assert "|<b>" not in compare_page(document, {})
 
 
 @pytest.mark.thorough
@@ -249,7 +221,7 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
     assert [column["verdicts"] for column in document["columns"]] == [{"pass": 2}] * 2
     [folder] = [path for path in (tmp_path / "results" / "compare").iterdir() if not path.is_symlink()]
     assert json.loads((folder / "compare.json").read_text()) == document
-    assert "AS EXPECTED" in (folder / "table.txt").read_text()
+    assert (folder / "table.txt").read_text().startswith(document["headline"])
 
 
 @pytest.mark.thorough
@@ -289,10 +261,10 @@ def test_unchecked_property_is_not_shown_as_passed(tmp_path):
         tmp_path,
         "--set",
         "workload.rate=20",
-        "--all",
     )
-    [row] = [line.split() for line in command.stdout.splitlines() if line.split()[:1] == ["linearizable"]]
-    assert row == ["linearizable", "-", "1"]
+    [note] = [line for line in command.stdout.splitlines() if line.split()[:1] == ["Untested"]]
+    assert "partition" in note
+    assert "linearizable" in note
 
 
 @pytest.mark.rows(quick=2)
@@ -356,19 +328,11 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
     fill_columns(comparison, prepare_process_runs(comparison, tmp_path), lambda _: None)
 
     assert slowdowns_used == slowdowns
-    assert f"all {slowdowns[-1]} times slower" in render(as_document(comparison), ASCII, 80)
-
-
-def test_a_variant_that_a_busy_machine_disturbed_is_named():
-    disturbed = msgspec.structs.replace(make_result(0), is_disturbed=True)
-    text = render(as_document(comparison_of([make_result(0)], [disturbed])), ASCII, 80)
-    assert "column-1: a busy machine disturbed the metrics in 1 of 1 runs." in text
-    assert "column-0:" not in text
+    assert any(f"{slowdowns[-1]} times" in note.text for note in compare_screen(as_document(comparison)).notes)
 
 
 def test_an_outage_that_outlasts_its_fault_is_shown_whole():
-    column = [make_result(0, downtime__faults=0.1, downtime__all=4.3)]
-    assert "| whole run, downtime | 4.3 s | 4.3 s |" in render_markdown(as_document(comparison_of(column, column)))
+    assert screen_of([make_result(0, downtime__faults=0.1, downtime__all=4.3)]).table.rows == [["downtime", "4.30 s"]]
 
 
 def test_availability_curve_shows_a_rare_outage():
@@ -377,7 +341,7 @@ def test_availability_curve_shows_a_rare_outage():
         windows = [Window(0, NS_PER_S, 1.0), Window(NS_PER_S, 2 * NS_PER_S, share)]
         result.timeline = Timeline(2 * NS_PER_S, {"": windows})
     longer = make_result(0)
-    longer.timeline = Timeline(60 * NS_PER_S, {})
+    longer.timeline = Timeline(48 * NS_PER_S, {})
     document = as_document(comparison_of(results, [longer]))
     assert document["window_s"] == 1, "all variants have the windows of the longest"
     assert document["columns"][0]["over_time"][0]["values"] == [1.0, 0.75]
@@ -385,7 +349,7 @@ def test_availability_curve_shows_a_rare_outage():
 
 @pytest.mark.thorough
 def test_a_varied_option_is_explained():
-    options = ["--set", "workload.clients=1", "--vary", "workload.options.hotspot=1", "--seeds", 1]
+    options = ["--set", "workload.clients=1", "--vary", "workload.options.hotspot=1", "--seeds", 1, "--all"]
     assert "hotspot: Fraction of transfers that contend" in run_compare("transfers/contention", *options).stdout
 
 
@@ -403,10 +367,8 @@ def test_cap_is_one_picture():
     assert sum(available["lost writes"]) == lost["values"][1]["median"] > 0
     assert "lost writes" not in consistent
 
-    first_screen = render(document, ASCII, 80).splitlines()[:24]
-    unserved, served = (line for line in first_screen if line.startswith("  minority side"))
-    assert ("0" in unserved, "#" in unserved, "0" in served, "#" in served) == (True, False, False, True)
-    assert re.search(r"downtime, minority side +1\.5\d* s +none seen", render(document, ASCII, 80))
+    cells = {row.label.strip(): row.cells for row in compare_screen(document).strip.rows}
+    assert max(cells["multi-paxos"][split]) < min(cells["eventual"][split]) == 1
 
 
 @pytest.mark.thorough
@@ -429,11 +391,9 @@ def test_a_broken_experiment_is_compared_with_the_correct_pattern(tmp_path):
         "--results",
         str(tmp_path),
     ]
-    result = CliRunner().invoke(app, [*command, "--set", 'highlight=["redeliveries"]'])
+    result = CliRunner().invoke(app, [*command, "--json"])
 
-    rows = [line.split() for line in result.stdout.splitlines()]
-    assert ["verdict", "pass", "fail"] in rows
-    assert any(row[:1] == ["redeliveries"] for row in rows), "a highlighted metric has a row"
+    assert [column["verdicts"] for column in json.loads(result.stdout)["columns"]] == [{"pass": 1}, {"fail": 1}]
 
 
 @pytest.mark.parametrize("option", ["--set", "--vary"])
@@ -444,8 +404,8 @@ def test_the_runtime_is_chosen_after_the_overrides(arguments, option):
 
 
 @pytest.mark.thorough
-def test_the_metric_of_a_threshold_has_a_row(tmp_path):
+def test_the_metric_of_a_threshold_has_a_row_if_it_differs(tmp_path):
     file = tmp_path / "x.toml"
-    file.write_text('duration = "1s"\nsystem.pattern = "raft"\nexpect.thresholds = ["dual-leader-time < 1s"]')
-    output = run_chaosctl(f"compare '{file}' --vary workload.rate=10,20 --seeds 1 --results '{tmp_path}'")
-    assert "  dual-leader-time" in output
+    file.write_text('duration = "1s"\nsystem.pattern = "raft"\nexpect.thresholds = ["fsyncs-per-operation < 99"]')
+    output = run_chaosctl(f"compare '{file}' --vary system.nodes=3,5 --seeds 1 --results '{tmp_path}'")
+    assert "\n  fsyncs-per-operation" in output

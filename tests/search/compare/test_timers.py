@@ -32,7 +32,7 @@ def test_one_millisecond_more_saves_no_messages_and_run_can_repeat_that(monkeypa
     [messages] = [each for each in document["metrics"] if (each["metric"], each["phase"], each["slice"]) == MESSAGES]
     fast, slow = (value["median"] for value in messages["values"])
     assert fast == pytest.approx(slow, rel=0.15)
-    assert "add --set network.timeout_factor=2." in document["answer"][-1]
+    assert "network.timeout_factor=2" in Path(document["folder"], "table.txt").read_text("utf-8")
 
     options = [word for override in document["columns"][0]["set"] for word in ("--set", override)]
     CliRunner().invoke(app, ["run", "--simulate", "--seed", "0", *options, "raft.toml"])

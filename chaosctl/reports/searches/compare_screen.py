@@ -1,0 +1,332 @@
+"""The screen of `chaosctl compare`, which runs several variants of an experiment with the same seeds.
+
+    ✓ COMPARED  raft-crash  ·  2 variants, simulated, medians of 20 seeds
+      Latency-p50 was 12 ms with nodes=3, and 4 ms with nodes=1.
+
+    ✓ all variants     passed
+
+                       nodes=1   nodes=3
+      latency-p50         4 ms     12 ms
+
+It is built from the JSON document, which calls each variant a column. `details_table` has what the screen leaves out.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import chain
+
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.phases import ALL, FAULTS
+from chaosctl.analysis.metrics import ANOMALY_METRICS, measures_damage
+from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument, Series, label_text
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.reports.screen import layout
+from chaosctl.reports.screen.blocks import (
+    STRIP_CELLS,
+    Command,
+    GateLine,
+    Headline,
+    Note,
+    Screen,
+    Strip,
+    StripRow,
+    Table,
+)
+from chaosctl.reports.searches.compare_answer import (
+    CLIENT_METRICS,
+    DESIGN_METRICS,
+    Contrast,
+    answer_of,
+    cell_text,
+    worst_verdict,
+)
+from chaosctl.reports.wording.formatting import SLICE_LABELS, join_nonempty
+from chaosctl.reports.wording.numbers import value_text
+from chaosctl.reports.wording.symbols import UNICODE
+from chaosctl.search.compare.differences import is_shown_on_request
+from chaosctl.support.errors import ExitCode
+from chaosctl.support.text import printable, text_width, truncate
+from chaosctl.support.units import to_ns
+
+HEADLINES = {
+    ExitCode.PASSED: (Verdict.PASS, "COMPARED"),
+    ExitCode.REGRESSED: (Verdict.FAIL, "NOT AS EXPECTED"),
+    ExitCode.UNKNOWN: (Verdict.UNKNOWN, "UNKNOWN"),
+    ExitCode.RUN_ERROR: (None, "RUN ERROR"),
+    ExitCode.INTERRUPTED: (None, "INTERRUPTED"),
+}
+
+DETAILS_FILE = "table.txt"
+
+MAX_NAME_WIDTH = 32
+"""If a variant has a longer name, all variants get numbers."""
+
+MAX_GATE_NAME_WIDTH = 50
+
+TABLE_METRICS = ("lost-writes", "stale-reads", *CLIENT_METRICS, *ANOMALY_METRICS, *DESIGN_METRICS)
+MIN_TABLE_ROWS, MAX_TABLE_ROWS = 4, 6
+"""The table gives up some of its rows to make room for the strip."""
+
+
+def compare_screen(document: CompareDocument, *, has_size_limit: bool = True) -> Screen:
+    """Return the screen of a comparison. With `has_size_limit`, it has a strip only if a terminal has room for it."""
+    names = variant_names(document)
+    numbers = [f"#{number}" for number in range(1, len(names) + 1)]
+    is_long = max(map(text_width, names)) > MAX_NAME_WIDTH
+    answer = answer_of(document, [f"variant {number}" for number in numbers] if is_long else names)
+    rows = main_rows(document, answer.contrasts)
+
+    smallest = _table(document, names, rows, count=0)
+    is_numbered = is_long or (smallest is not None and not layout.table_fits(smallest))
+    headings = numbers if is_numbered else names
+    screen = Screen(
+        headline=_headline(document, names),
+        answer=answer.text,
+        gate=_numbered_gate(document, names) if is_numbered else _gate(document, names),
+        table=_table(document, headings, rows, MAX_TABLE_ROWS),
+        notes=[Note(label, printable(text)) for label, text in _notes(document, headings, answer.contrasts)],
+        commands=[Command("More", printable(f"{document['folder']}/{DETAILS_FILE}"))] if "folder" in document else [],
+    )
+    strip = _strip(document, headings)
+    for count in range(MAX_TABLE_ROWS, MIN_TABLE_ROWS - 1, -1):
+        with_strip = replace(screen, strip=strip, table=_table(document, headings, rows, count))
+        if strip and (not has_size_limit or layout.has_room_for(with_strip)):
+            return with_strip
+    return screen
+
+
+def variant_names(document: CompareDocument) -> list[str]:
+    """Return names such as "tcc hotspot=1". The name of a pattern needs no key, and only TOML needs quotes."""
+    names = [label_text(column["label"]).replace('"', "") for column in document["columns"]]
+    return [printable(" ".join(word.removeprefix("pattern=") for word in name.split(" "))) for name in names]
+
+
+def _headline(document: CompareDocument, names: Sequence[str]) -> Headline:
+    result, label = HEADLINES[ExitCode(document["exit_code"])]
+    experiments = {printable(column["experiment"]) for column in document["columns"]}
+    name = experiments.pop() if len(experiments) == 1 else " vs ".join(names)
+    runtime = "simulated" if document["runtime"] == "simulation" else "real processes"
+    seeds = "1 seed" if document["seeds"] == 1 else f"medians of {document['seeds']} seeds"
+    headline = Headline(result, label, name, (runtime, seeds))
+    if layout.headline_text(headline, UNICODE).plain.endswith(seeds):
+        return headline
+    return headline._replace(name=count_text(len(names), "variant"))
+
+
+# The gate.
+
+
+def _gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
+    """Return a line for each variant. If several have passed, they share the last one."""
+    lines = list(map(_gate_line, names, document["columns"]))
+    others = [line for line in lines if line.result is not Verdict.PASS]
+    passed_count = len(lines) - len(others)
+    if passed_count <= 1:
+        return lines
+    return [*others, GateLine(Verdict.PASS, f"{passed_count} others" if others else "all variants", "passed")]
+
+
+def _numbered_gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
+    """Return a line for each variant, which also says what its number stands for."""
+    numbered = [truncate(f"#{number} {name}", MAX_GATE_NAME_WIDTH, "...") for number, name in enumerate(names, 1)]
+    return list(map(_gate_line, numbered, document["columns"]))
+
+
+def _gate_line(name: str, column: ColumnSummary) -> GateLine:
+    verdict = worst_verdict(column)
+    count, seeds = column["verdicts"].get(verdict, 0), sum(column["verdicts"].values())
+    how_often = f"in {count} of {seeds} seeds" if count < seeds else ""
+    if verdict == "error" or column["died"]:
+        return GateLine(Verdict.FAIL, name, "did not finish every run")
+    if verdict == "unknown":
+        return GateLine(Verdict.UNKNOWN, name, join_nonempty(" ", "unknown", how_often))
+    if verdict == "fail":
+        first, *others = column["violated"] or [""]
+        failed = join_nonempty(" ", "failed", printable(first), f"and {len(others)} more" if others else "", how_often)
+        return GateLine(Verdict.FAIL, name, failed if column["exit_code"] else f"{failed}, as expected")
+    if column["exit_code"]:
+        return GateLine(Verdict.FAIL, name, "passed, but is expected to fail")
+    return GateLine(Verdict.PASS, name, "passed")
+
+
+# The strip.
+
+
+def _strip(document: CompareDocument, names: Sequence[str]) -> Strip | None:
+    """Return the faults that all variants share, and then each variant's requests, own faults and damage."""
+    rows_by_column = [list(map(_strip_row, column["over_time"])) for column in document["columns"]]
+    if not any(row.kind == "fault" for row in chain(*rows_by_column)):
+        return None
+    shared = [row for row in rows_by_column[0] if row.kind == "fault" and all(row in own for own in rows_by_column)]
+    strip_rows = [*shared, StripRow("requests", "succeeded", [None] * STRIP_CELLS)]
+    for name, column, rows in zip(names, document["columns"], rows_by_column, strict=True):
+        own_rows = _rows_of_variant(name, column, [row for row in rows if row not in shared])
+        if not own_rows:
+            return None
+        strip_rows += own_rows
+    return Strip(STRIP_CELLS * to_ns(document["window_s"]), strip_rows)
+
+
+def _rows_of_variant(name: str, column: ColumnSummary, rows: Sequence[StripRow]) -> list[StripRow]:
+    """Return the requests of a variant, its faults, and the damage of a failed one. Without requests, return none."""
+    requests = next((row for row in rows if row.label == "availability"), None)
+    if requests is None or set(requests.cells) == {None}:
+        return []
+    below = [row for row in rows if row.kind == "fault"]
+    if "fail" in column["verdicts"]:
+        below += [row for row in rows if row.kind == "damage"][-1:]  # The gravest comes last.
+    return [requests._replace(label=f"  {name}"), *(row._replace(label=f"    {row.label}") for row in below)]
+
+
+def _strip_row(series: Series) -> StripRow:
+    cells = [*series["values"], *[None] * STRIP_CELLS][:STRIP_CELLS]
+    if series["kind"] == "availability":
+        return StripRow("requests", printable(series["name"]), cells)
+    marks = [1 if cell else None for cell in cells]
+    return StripRow("fault" if series["kind"] == "fault" else "damage", printable(series["name"]), marks)
+
+
+# The table.
+
+
+def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[ComparedMetric]:
+    """Return the rows for a table, the most important first: the named metrics, those `told`, and what else differs."""
+    named = document["named_metrics"]
+    totals = {row["metric"]: row for row in document["metrics"] if row["phase"] == ALL and not row["slice"]}
+    if named:
+        others = [row for row in document["metrics"] if row["metric"] in named and is_shown_on_request(row)]
+        others.sort(key=lambda row: (not row["slice"], row["phase"] != FAULTS))
+    else:
+        others = [
+            totals[name]
+            for name in (*TABLE_METRICS, *document["highlight"], "messages-per-operation")
+            if name in totals
+        ]
+    rows = [totals[name] for name in named if name in totals]
+    rows += [contrast.row for contrast in told]
+    rows += [row for row in others if _differs(row)]
+
+    distinct: dict[tuple[str, ...], ComparedMetric] = {}
+    for row in rows:  # A phase or a side gets no row if it only repeats another one.
+        distinct.setdefault((row["metric"], *_cells(row, document)), row)
+    return list(distinct.values())
+
+
+def _cells(row: ComparedMetric, document: CompareDocument) -> list[str]:
+    return [cell_text(row, column, document["seeds"]) for column in range(len(row["values"]))]
+
+
+def _differs(row: ComparedMetric) -> bool:
+    """Return whether a row says anything. Damage does so even if it is equal, and so does a single variant."""
+    values = {column: value for column, value in enumerate(row["values"]) if value}
+    if len(row["values"]) == 1:
+        return True
+    if measures_damage(row["metric"]):
+        return any(value["max"] for value in values.values())
+    texts = {cell_text(row, column, value["seeds"]) for column, value in values.items()}
+    return len(texts) > 1 and any(value["median"] for value in values.values())
+
+
+def _table(document: CompareDocument, names: Sequence[str], rows: list[ComparedMetric], count: int) -> Table | None:
+    """Return up to `count` rows that fit, and at least the named metrics. If need be, a variant becomes a row."""
+    order = [*ANOMALY_METRICS, *TABLE_METRICS, *(row["metric"] for row in rows)]
+    named_count = len(document["named_metrics"])
+    turned = None
+    for size in range(max(count, named_count), max(named_count, 1) - 1, -1):
+        shown = sorted(rows[:size], key=lambda row: (order.index(row["metric"]), row_label(row)))
+        if not shown:
+            return None
+        upright = Table(names, [[row_label(row), *_cells(row, document)] for row in shown])
+        labels, *cells_by_variant = zip(*upright.rows, strict=True)
+        turned = Table(labels, [[name, *cells] for name, cells in zip(names, cells_by_variant, strict=True)])
+        for table in (upright, turned):
+            if layout.table_fits(table):
+                return table
+    return turned
+
+
+def row_label(row: ComparedMetric) -> str:
+    """Return "availability" for the whole run, or else "availability, faults" or "downtime, minority"."""
+    parts = [SLICE_LABELS.get(part, part) for part in row["slice"]]
+    if row["phase"] != ALL:
+        parts.append(row["phase"])
+    return printable(", ".join([row["metric"], *parts]))
+
+
+# The notes, and what the screen leaves out.
+
+
+def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[Note]:
+    for text in document["unexcused"]:
+        yield Note("Why", text)
+    seeds, needed = document["seeds"], document["seeds_needed"]
+    for name in document["named_metrics"]:
+        if all(row["metric"] != name for row in document["metrics"]):
+            yield Note("Untested", f"No variant has measured {name}.")
+    if seeds < needed and len(names) > 1:
+        # With more seeds more metrics vary, and each of them is another test, which raises the number that we need.
+        yield Note("Seeds", f"With {count_text(seeds, 'seed')}, a difference may be luck. Use --seeds {needed + 2}.")
+    elif not all(contrast.is_proven for contrast in told):
+        yield Note("Seeds", "Too few runs have measured this difference, so it may be luck.")
+
+    names_by_note: defaultdict[Note, list[str]] = defaultdict(list)
+    for name, column in zip(names, document["columns"], strict=True):
+        for note in _column_notes(column, document):
+            names_by_note[note].append(name)
+    for (label, text), own in names_by_note.items():
+        yield Note(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
+    if document["slowdown"] > 1:
+        yield Note("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
+
+
+def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[Note]:
+    """Yield what makes the numbers of a variant mean something else than they seem to."""
+    if column["disturbed"]:
+        yield Note("Trouble", f"a busy machine disturbed {column['disturbed']} of {document['seeds']} runs.")
+    if column["shared_timers"]:
+        yield Note(
+            "Adapted", f"the timers of the slowest variant, as with --set {' --set '.join(column['shared_timers'])}."
+        )
+    violated = {name for each in document["columns"] for name in each["violated"]}
+    if unchecked := sorted(violated - {*column["checked"], *column["violated"]}):
+        yield Note("Untested", f"no result for {', '.join(unchecked)}.")
+    if column["client_kind"] == "sticky" and any(each["client_kind"] == "failover" for each in document["columns"]):
+        yield Note("Clients", "sticky, and so never retry on another node.")
+    if column["missed_step"]:  # Together, the finding and the advice would be too long to get a place.
+        finding, _, advice = column["missed_step"].partition(". ")
+        yield from (Note("Untested", f"{finding}."), Note("Advice", advice))
+
+
+def details_table(document: CompareDocument) -> list[list[str]]:
+    """Return headings, the failed checks, and then a row for each variant below each metric.
+
+    A change is the difference from the first variant, and comes with its 95 % confidence interval.
+    """
+    names = variant_names(document)
+    table = [["", "median", "range", "change", "95 % interval", ""]]
+    for name, column in zip(names, document["columns"], strict=True):
+        for check, count in column["violated"].items():
+            table.append([printable(f"{name} failed {check}"), count_text(count, "seed"), "", "", "", ""])
+    for row in document["metrics"]:
+        is_usual = not row["slice"] and row["phase"] == ALL
+        is_asked_for = row["metric"] in ("availability", "downtime", *document["named_metrics"])
+        if is_usual or (is_asked_for and is_shown_on_request(row)):
+            table.append([row_label(row), "", "", "", "", ""])
+            table += [[f"  {name}", *_detail_cells(row, column, document)] for column, name in enumerate(names)]
+    return table
+
+
+def _detail_cells(row: ComparedMetric, column: int, document: CompareDocument) -> list[str]:
+    value, unit = row["values"][column], row["unit"]
+    spread = change = interval = rating = ""
+    if value and (low := value_text(value["min"], unit)) != (high := value_text(value["max"], unit)):
+        spread = f"{low} to {high}"
+    if value and value.get("difference"):
+        change, rating = _signed(value["difference"], unit), value["rating"]
+        interval = " to ".join(_signed(end, unit) for end in value["interval"] or ())
+    return [cell_text(row, column, document["seeds"]), spread, change, interval, rating]
+
+
+def _signed(difference: float, unit: str) -> str:
+    return ("-" if difference < 0 else "+") + value_text(abs(difference), unit).replace("%", "points")
