@@ -114,17 +114,19 @@ def data_clause(run: StoredRun) -> str:
     anomaly = main_anomaly(run)
     if anomaly and anomaly.damage:
         causes = causes_of_anomaly(run, anomaly)
-        if len(causes) == 1 and _explains_all(run):
+        if len(causes) == 1 and _explains_all(run, anomaly.damage, anomaly.counted_as):
             return _with_cause(run.recording, causes[0], _damage_clause(anomaly.damage))
         return _damage_clause(anomaly.damage)
     return _first_failed(run, is_about_data=True) or _tolerated_clause(run) or _intact_data_clause(run)
 
 
-def _explains_all(run: StoredRun) -> bool:
+def _explains_all(run: StoredRun, damage: Damage, counted_as: str | None) -> bool:
     """Return whether the causes explain all damage. For a real program, each fault is blamed only for its own part."""
     if not run.recording.info.has_real_programs:
         return True
     blame = blame_of(run)
+    if damage.is_total and counted_as != "lost-writes":  # Only its first case was traced to a fault.
+        return blame.causes == Phases.of(run.recording).faults
     return not blame.earlier and all(loss.candidates == blame.causes for loss in losses_of(run.recording))
 
 
@@ -258,13 +260,13 @@ def _outage_clause(run: StoredRun) -> str:
     recording = run.recording
     outages = counted_outages(recording)
     longest_s = max((outage.seconds for outage in outages), default=0)
-    has_minority = bool(cut_off_outages(recording)) and recording.info.has_quorum and Phases.of(recording).named_sides
-    system = "the majority" if has_minority else "the system"
-
     local = max(outages_of_some_clients(recording), key=lambda listed: listed.outage.seconds, default=None)
+    is_minority = local is not None and _is_of_minority(recording, local.outage)
+    system = "the majority" if is_minority and not has_many_faults(recording) else "the system"
+
     if local and local.outage.seconds > longest_s:
         homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
-        others = "the minority" if has_minority else f"the clients of {name_nodes(homes)}"
+        others = "the minority" if is_minority else f"the clients of {name_nodes(homes)}"
         length = outage_text(recording, [local.outage])
         if not outages:
             return f"{system} stayed up, but {others} saw an outage of {length}"
@@ -278,6 +280,11 @@ def _outage_clause(run: StoredRun) -> str:
     if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)):
         return f"{clause}, and {_failures_clause(run)}"
     return clause
+
+
+def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
+    has_sides = recording.info.has_quorum and bool(Phases.of(recording).named_sides)
+    return has_sides and outage in cut_off_outages(recording)
 
 
 def _downtime_predicate(run: StoredRun, outages: Sequence[OutageEstimate]) -> str:

@@ -16,11 +16,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.metrics.clients import availability_between
 from chaosctl.analysis.metrics.demand import demand_of
+from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.spans import Span
 from chaosctl.reports.details.anomalies import found_anomalies
 from chaosctl.reports.screen.blocks import STRIP_CELLS, Strip, StripRow
+from chaosctl.reports.timeline.shown_outages import listed_outages
 from chaosctl.support.text import printable
 
 MAX_FAULT_ROWS = 3
@@ -31,14 +33,26 @@ MIN_REQUESTS_PER_WINDOW = 2
 
 
 def strip_of(run: StoredRun) -> Strip | None:
-    """Return the strip until the end of the load and of the faults, or None if there is nothing to draw."""
+    """Return the strip, or None if there is nothing to draw."""
     recording = run.recording
-    demand = demand_of(recording)
-    end_ns = max([demand.end_ns, *(fault.end_ns for fault in demand.phases.faults)])
+    end_ns = end_of_strip_ns(recording)
     if end_ns < STRIP_CELLS:
         return None
     rows = [*fault_rows(recording, end_ns), *request_rows(recording, end_ns), *damage_rows(run, end_ns)]
     return Strip(end_ns, rows) if rows else None
+
+
+def end_of_strip_ns(recording: Recording) -> int:
+    """Return the end of `duration`, which is what "whole run" covers, unless a fault or an outage lasted until then.
+
+    In that case the strip includes the grace period, to show whether the system has recovered.
+    """
+    demand = demand_of(recording)
+    ends_ns = [fault.end_ns for fault in demand.phases.faults]
+    ends_ns += [listed.outage.end_ns for listed in listed_outages(recording)]
+    if max(ends_ns, default=0) < demand.phases.duration_ns:
+        return demand.phases.duration_ns
+    return max([demand.end_ns, *ends_ns])
 
 
 def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
@@ -58,18 +72,18 @@ def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
 
 def has_many_faults(recording: Recording) -> bool:
     """Return whether the faults are of too many kinds to get rows of their own."""
-    return len({fault.row.kind for fault in Phases.of(recording).faults}) > MAX_FAULT_ROWS
+    return len({_kind(fault) for fault in Phases.of(recording).faults}) > MAX_FAULT_ROWS
 
 
 def _kind_and_target(fault: FaultPeriod) -> str:
     row = fault.row
     if row.groups or not 0 < len(row.targets) < MAX_NODES_IN_LABEL:
-        return row.kind
-    return " ".join([row.kind, *row.targets])
+        return _kind(fault)
+    return " ".join([_kind(fault), *row.targets])
 
 
 def _kind(fault: FaultPeriod) -> str:
-    return fault.row.kind
+    return fault.row.fault.stop_kind if isinstance(fault.row.fault, Crash) else fault.row.kind
 
 
 def request_rows(recording: Recording, end_ns: int) -> Iterator[StripRow]:
