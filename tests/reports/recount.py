@@ -262,7 +262,7 @@ COUNTS = {
     # This is only an upper bound. tests/analysis/checks/isolation tests the anomalies themselves.
     "transaction involved in .*": Recount.transactions_on_shared_keys,
     "write from a stale leader accepted": Recount.stale_writes,
-    "response with a stale leader": Recount.stale_leaders,
+    "response based on a stale leader": Recount.stale_leaders,
     "response naming a second leader for one term": Recount.second_leaders,
     "leader elected in term (.*)": lambda run, term: len(
         {event.node for event in run.events("became_leader") if event.term == int(term)}

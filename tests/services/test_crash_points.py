@@ -240,7 +240,7 @@ def test_explore_finds_a_bug_in_the_recovery_and_its_file_fails_again():
     )
     exit_code, screen = chaosctl("explore", file)
     assert exit_code == 1
-    assert 'n1 crashes; then n1 crashes just after "truncate log" in its recovery.' in screen
+    assert '"truncate log" in its recovery' in screen
     assert chaosctl("run", screen.partition("repeat chaosctl run ")[2].split()[0])[0] == 1
 
 

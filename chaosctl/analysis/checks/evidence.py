@@ -90,6 +90,14 @@ def value_text(value: object) -> str:
     return shorten(to_json(value), MAX_VALUE_CHARS)
 
 
+def command_text(command: object) -> str:
+    """Return "write #2 of c1" for a client's command in a replicated log, and any other value as short JSON."""
+    match command:
+        case {"client": str(client), "number": int(number), "f": str(f)}:
+            return f"{f} #{number} of {client}"
+    return value_text(command)
+
+
 def count_text(count: int, noun: str) -> str:
     """Format a count as "1 read" or "2 reads"."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

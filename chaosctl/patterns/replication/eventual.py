@@ -35,6 +35,7 @@ from chaosctl.node.pattern import (
     REQUEST_TIMEOUT_S,
     AlwaysResponding,
     Interval,
+    LossEvent,
     Mode,
     Options,
     Pattern,
@@ -636,13 +637,13 @@ class EventualOptions(Options, frozen=True):
     to another node, so it may wait this long for each node.
     """
 
-    def why_writes_may_be_lost(self) -> str:
+    def why_writes_may_be_lost(self) -> dict[LossEvent, str]:
         """Return why a register loses writes, unless it keeps siblings."""
         if self.conflict == "siblings":
-            return ""
+            return {}
         if self.timestamps == "wall":
-            return "Last-writer-wins keeps an older write if the clock of its node is ahead."
-        return "Last-writer-wins keeps an older write if its Lamport clock is higher."
+            return {"conflict": "Last-writer-wins keeps an older write if its node's clock is ahead."}
+        return {"conflict": "Last-writer-wins keeps an older write with a higher Lamport clock."}
 
 
 EVENTUAL = Pattern(

@@ -112,7 +112,7 @@ class Prepared(Event):
     gid: str
     effects: Effects
 
-    caption = "prepared"
+    caption = "prepares"
     cells = {"branch": "prepared"}
 
 
@@ -164,7 +164,7 @@ class EmptyRollback(Event):
 
     gid: str
 
-    caption = "empty rollback"
+    caption = "makes an empty rollback"
     is_milestone = True
     cells = {"branch": "empty rollback"}
 

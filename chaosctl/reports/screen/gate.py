@@ -12,7 +12,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.reports.details.anomalies import failed_checks, found_anomalies, ruled_out_anomalies
 from chaosctl.reports.details.tables import unit_of
-from chaosctl.reports.screen.blocks import GateLine
+from chaosctl.reports.screen.blocks import STRIP_CELLS, GateLine
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
 from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
@@ -68,7 +68,16 @@ def _line_of_checks(result: Verdict, names: list[str], word: str) -> Iterator[Ga
     if len(names) == 1:
         yield GateLine(result, names[0], word)
     elif names:
-        yield GateLine(result, f"{len(names)} {word}", ", ".join(names))
+        yield GateLine(result, f"{len(names)} {word}", _listed(names))
+
+
+def _listed(names: list[str]) -> str:
+    """Return as many names as fit beside the widest first column, and count the others."""
+    text = ", ".join(names)
+    for count in range(len(names) - 1, 0, -1):
+        if len(text) > STRIP_CELLS:
+            text = f"{', '.join(names[:count])} and {len(names) - count} more"
+    return text
 
 
 def _passed_checks(run: StoredRun, verdict: VerdictDocument) -> Iterator[GateLine]:

@@ -35,6 +35,7 @@ from chaosctl.reports.details.rejections import rejections_note, undeclared_stat
 from chaosctl.reports.screen.blocks import DETAIL, Note
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.trouble import node_problems, troubles_of
+from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import printable
@@ -53,6 +54,7 @@ def notes_of(run: StoredRun) -> list[Note]:
     if verdict is None:
         return _labelled(DETAIL, recording.notes) + _labelled("Trouble", node_problems(run))
     notes = [
+        *why_notes(run),
         *_notes_on_verdict(run, verdict),
         *_labelled("Trouble", troubles_of(run, verdict)),
         *_adapted_notes(recording),

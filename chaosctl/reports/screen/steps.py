@@ -1,17 +1,279 @@
-"""The steps of evidence that take the place of the table after a failed check."""
+"""The steps of evidence that take the place of the table after a failed check.
 
-from chaosctl.recording.files.stored_run import StoredRun
+    1.952 s  n1 acknowledges write 95 on key 21                    evidence
+    2.000 s  a partition isolates n1 (leader)                      a fault
+    2.310 s  n2 becomes leader                                     a reaction
+    4.023 s  n1 discards writes of its own                         evidence
+    8.016 s  n1 serves a read without  write 95 on key 21        evidence
+
+Each step is a row of the recording, and comes from one of three sources:
+
+- The *evidence* of the gravest failed check shows the violation.
+- The *faults* are its proven causes, or those that came before it if none is proven (`details/blame.py`).
+- The *reactions* are what happened on the way from the one to the other, as the sequence diagram has traced it.
+
+The same order of priority fills the lines for every system, so no pattern needs a rule of its own.
+"""
+
+import re
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from enum import IntEnum, auto
+from itertools import pairwise
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
+
+from chaosctl.analysis.facts.leadership import terms_of
+from chaosctl.analysis.facts.phases import FaultPeriod
+from chaosctl.analysis.facts.request_flow import CLIENT
+from chaosctl.analysis.verdict.gravity import violated_by_ns
+from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.files.stored_run import StoredRun, read_steps
+from chaosctl.recording.files.verdict_document import CheckResult, Evidence
+from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
+from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.screen.blocks import Step
+from chaosctl.reports.sequence.diagram import Diagram
+from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
+from chaosctl.reports.sequence.of_run import diagram_of
+from chaosctl.reports.sequence.steps import Arrow, Note, StepRank
+from chaosctl.reports.sequence.words import circumstances_of
+from chaosctl.reports.timeline.facts import facts_about_faults, roles_at
+from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.reports.wording.formatting import time_text
-from chaosctl.support.text import printable
+from chaosctl.reports.wording.tense import in_present_tense
+from chaosctl.support.text import as_clause, printable, text_width
+from chaosctl.support.units import END_OF_TIME
 
 MAX_STEPS = 5
 
+MAX_WIDTH = 67
+"""What a line of 80 columns leaves beside a time such as "120.000 s"."""
+
+AT_THE_END = "end"
+"""Stands in place of a time if a step tells what the check found after the run."""
+
+UNUSUAL_ARRIVALS = {"arrives late": "late", "duplicate": "a second time"}
+"""The words for the remarks of the diagram."""
+
+
+class _Moment(NamedTuple):
+    """A step that may get a line."""
+
+    time_ns: int
+    text: str
+    place: int = 0
+    """Its order within one instant: -2 for a fault or its end, -1 for a reaction, 1 for a fault that a step set off."""
+
+
+class _Reaction(IntEnum):
+    """The kinds of reaction, the most telling first."""
+
+    UNUSUAL_ARRIVAL = auto()
+    EARLY_RESPONSE = auto()
+    FAILOVER = auto()
+    EVENT_AFTER_FAULT = auto()
+    END_OF_FAULT = auto()
+    LAST_MESSAGE = auto()
+    REQUEST = auto()
+    EARLIER_EVENT = auto()
+
 
 def steps_of(run: StoredRun) -> list[Step]:
-    """Return at most MAX_STEPS steps that lead to the gravest violation, in order."""
-    for check in failed_checks(run).values():
-        timed = sorted((each.time_ns, each.untimed_text or each.text) for each in check.evidence if each.time_ns)
-        return [Step(time_text(time_ns), printable(text)) for time_ns, text in timed[-MAX_STEPS:]]
-    return []
+    """Return at most MAX_STEPS steps that lead to the gravest violation, in order, or none if no check has failed."""
+    check = next(iter(failed_checks(run).values()), None)
+    if check is None:
+        return []
+    diagram = diagram_of(run) or Diagram(lifelines=[], steps=[], caption="")
+    evidence = _evidence(run.recording, check, diagram)
+    periods = _faults_that_matter(run)
+    faults = _starts_of(run.recording, periods)
+    reactions = _reactions(run.recording, check, diagram, periods, evidence)
+
+    # The two ends of the evidence make the violation. Then each source gets a turn before any gets the rest.
+    ends = [*_findings(check), *evidence[-1:], *evidence[:1]]
+    by_priority = [*ends, *faults[:2], *evidence, *reactions[:1], *faults, *reactions]
+    chosen = list(dict.fromkeys(by_priority))[:MAX_STEPS]
+    chosen.sort(key=lambda moment: (moment.time_ns, moment.place, evidence.index(moment) if moment in evidence else 0))
+    return [Step(_when(run, moment.time_ns), _fitted(printable(moment.text))) for moment in chosen]
+
+
+def _when(run: StoredRun, time_ns: int) -> str:
+    """Return a time, or the number of an input if the run is a counterexample, whose times are synthetic."""
+    info = run.recording.info
+    if not info.setup.is_counterexample:
+        return AT_THE_END if time_ns == END_OF_TIME else time_text(time_ns)
+    inputs_ns = [each.time_ns for each in read_steps(run.folder, info.nodes)]
+    position = bisect_left(inputs_ns, time_ns)
+    return f"step {position + 1}" if position < len(inputs_ns) else AT_THE_END
+
+
+def _fitted(text: str) -> str:
+    """Drop the details at the end of a text until it fits. They follow a semicolon, or else a colon."""
+    for separator in ("; ", ": "):
+        while text_width(text) > MAX_WIDTH and separator in text:
+            text = text.rpartition(separator)[0]
+    return text
+
+
+# The evidence.
+
+
+def _evidence(recording: Recording, check: CheckResult, diagram: Diagram) -> list[_Moment]:
+    """Return the evidence that has a time, in order."""
+    clients = {row.client for row in recording.operations}
+    moments: list[_Moment] = []
+    for time_ns, piece in _timed_pieces(recording, check, diagram):
+        text = in_present_tense(re.sub(r" \(after restart \d+\)", "", piece.untimed_text or piece.text))
+        if text.partition(" ")[0] in clients:
+            text = f"client {text}"
+        if any(text == earlier.text for earlier in moments):
+            text += " again"
+        moments.append(_Moment(time_ns, text))
+    return moments
+
+
+def _timed_pieces(recording: Recording, check: CheckResult, diagram: Diagram) -> list[tuple[int, Evidence]]:
+    """Return the pieces in order, each with its time. Of several similar operations, the diagram has chosen a few.
+
+    The diagram also knows if a node responded just before its crash. At the arrival of that response, it would seem to
+    come from a node that is down.
+    """
+    calls = scope_of_failure(recording, check).evidence.calls
+    call_by_row = {row.index: call for call in calls.values() for row in call.rows}
+    responses = [step for step in diagram.steps if isinstance(step, Arrow) and step.is_answer and step.is_evidence]
+    responded_ns = {response.operation: response.time_ns for response in responses}
+    pieces = []
+    for piece in check.evidence:
+        if piece.time_ns is None and check.cycle:  # What follows the first cycle is about other anomalies.
+            break
+        call = next((call_by_row[row] for row in piece.operations if row in call_by_row), None)
+        if call and piece.time_ns == call.ended_ns:
+            pieces.append((responded_ns.get(call.invoked.index, call.ended_ns), piece))
+        elif piece.time_ns is not None and (call or check.cycle or not piece.operations):
+            pieces.append((piece.time_ns, piece))
+    return sorted(pieces, key=itemgetter(0))
+
+
+def _findings(check: CheckResult) -> list[_Moment]:
+    """Return what the check has concluded, if no moment of the run shows it: a cycle, or that something is missing."""
+    if check.cycle and check.why.startswith(check.cycle.name):
+        return [_Moment(END_OF_TIME, step.why) for step in check.cycle.steps[: MAX_STEPS // 2]]
+    untimed = [piece.text for piece in check.evidence if piece.time_ns is None]
+    is_seen_by_client = any(piece.operations for piece in check.evidence[-1:])
+    if not check.evidence or (check.overdue and not is_seen_by_client):
+        untimed.append(as_clause(check.why.partition(". ")[0]).removeprefix("At the end, "))
+    return [_Moment(END_OF_TIME, in_present_tense(_continuing(text))) for text in untimed[:1] if text]
+
+
+def _continuing(sentence: str) -> str:
+    """Return "transaction 7 is open" for "Transaction 7 is open". A name such as "T1" keeps its capital."""
+    return re.sub(r"^[A-Z][a-z]* ", lambda word: word[0].lower(), sentence)
+
+
+# The faults.
+
+
+def _faults_that_matter(run: StoredRun) -> list[FaultPeriod]:
+    """Return first the faults that stop a node, and last the commands. Within each kind, the latest comes first."""
+    blame = blame_of(run)
+    if blame.acquittal is Acquittal.ALL:
+        return []
+
+    def priority(fault: FaultPeriod) -> tuple[bool, bool, int]:
+        return not fault.row.fault.stops_node_as, fault.row.fault.is_instant, -fault.start_ns
+
+    return sorted(blame.causes or blame.earlier, key=priority)
+
+
+def _starts_of(recording: Recording, faults: Sequence[FaultPeriod]) -> list[_Moment]:
+    """Return when each fault struck. For one that waits for a certain message, that is later than its start."""
+    struck_ns = {fact.occurrence: fact.time_ns for fact in facts_about_faults(recording) if fact.kind != "recovery"}
+    moments = []
+    for fault in faults:
+        row = fault.row
+        place = 1 if row.fired_by or row.point else -2
+        moments.append(_Moment(struck_ns.get(row.occurrence, row.time), _fault_text(recording, fault), place))
+    return moments
+
+
+def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
+    """Return a clause such as `n2 (voter) crashes after sending "vote"`, with the roles for which there is room."""
+    row = fault.row
+    roles = roles_at(recording, row, row.time)
+    leaders = {node: role for node, role in roles.items() if role == "leader"}
+    has_one_role = len(row.targets) == 1 and " and " not in roles.get(row.targets[0], "")
+    for shown_roles in (roles if has_one_role and not row.partitioned_links else leaders, leaders, {}):
+        text = fault_clause(row, recording.info.nodes, shown_roles)
+        if row.fault.lifeline_notes and not row.fault.file_point:
+            loss = row.fault.loss_phrase() if isinstance(row.fault, Crash) else ""
+            text = text.removesuffix(loss) + circumstances_of(row, recording.events)
+        if text_width(text) <= MAX_WIDTH:
+            break
+    return text
+
+
+# The reactions.
+
+
+def _reactions(
+    recording: Recording, check: CheckResult, diagram: Diagram, faults: Sequence[FaultPeriod], evidence: list[_Moment]
+) -> list[_Moment]:
+    """Return the reactions that say something new, the most telling first."""
+    since_ns = min((fault.start_ns for fault in faults), default=0)
+    until_ns = violated_by_ns(check)
+    found = [*_failovers(recording, faults, until_ns), *_ends_of(recording, faults, until_ns)]
+    for step in reversed(diagram.steps) if diagram.is_whole else diagram.decisive:
+        if isinstance(step, Arrow):
+            found += _of_message(step, until_ns)
+        elif step.rank <= StepRank.CLUE or diagram.is_whole:
+            found += _of_event(recording, step, since_ns)
+
+    reactions: list[_Moment] = []
+    for _, moment in sorted(found, key=itemgetter(0)):
+        if not any(told.text.startswith(moment.text) for told in [*evidence, *reactions]):
+            reactions.append(moment)
+    return reactions
+
+
+def _failovers(
+    recording: Recording, faults: Sequence[FaultPeriod], until_ns: int
+) -> Iterator[tuple[_Reaction, _Moment]]:
+    """Yield the first change of the leader after each fault."""
+    terms = sorted((term for term in terms_of(recording) if not term.is_empty), key=attrgetter("start_ns"))
+    changes = [term for previous, term in pairwise(terms) if term.node != previous.node and term.start_ns <= until_ns]
+    for fault in faults:
+        if term := next((term for term in changes if term.start_ns >= fault.start_ns), None):
+            yield _Reaction.FAILOVER, _Moment(term.start_ns, f"{term.node} becomes leader", -1)
+
+
+def _ends_of(recording: Recording, faults: Sequence[FaultPeriod], until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
+    """Yield the end of each fault, unless it came only because the experiment was over."""
+    occurrences = {fault.row.occurrence for fault in faults if not fault.is_cut_short}
+    for fact in facts_about_faults(recording):
+        if fact.kind == "recovery" and fact.occurrence in occurrences and fact.time_ns <= until_ns:
+            yield _Reaction.END_OF_FAULT, _Moment(fact.time_ns, fact.text, -2)
+
+
+def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
+    """Yield an event if its pattern has given it a caption. The mere name and fields of an event make no sentence."""
+    if note.kind != "event" or note.is_evidence or not note.lifelines:
+        return
+    moment = _Moment(note.time_ns, f"{note.lifelines[0]} {note.text}", -1)
+    if note.topic == "answered_early":
+        yield _Reaction.EARLY_RESPONSE, moment
+    elif note.topic in recording.info.vocabulary.event_captions:
+        yield _Reaction.EVENT_AFTER_FAULT if note.time_ns > since_ns else _Reaction.EARLIER_EVENT, moment
+
+
+def _of_message(arrow: Arrow, until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
+    """Yield a message that came late or twice, the one that set off the violation, or a request of a client."""
+    sender, receiver = arrow.senders[0].strip(), arrow.receivers[0].strip()
+    arrival = f'{receiver} receives "{arrow.label}" from {sender}'
+    if arrow.remark in UNUSUAL_ARRIVALS and arrow.time_ns <= until_ns:
+        yield _Reaction.UNUSUAL_ARRIVAL, _Moment(arrow.time_ns, f"{arrival} {UNUSUAL_ARRIVALS[arrow.remark]}", -1)
+    elif sender == CLIENT and arrow.rank is not StepRank.ESSENTIAL:  # The evidence tells the essential ones.
+        yield _Reaction.REQUEST, _Moment(arrow.time_ns, f"a client asks {receiver}: {arrow.label}", -1)
+    elif arrow.arrived_ns == until_ns and sender != CLIENT and not arrow.is_answer and not arrow.lost:
+        yield _Reaction.LAST_MESSAGE, _Moment(arrow.arrived_ns, arrival, -1)

@@ -130,7 +130,7 @@ def _beyond_trade_off(run: SimulatedRun) -> SimulatedRun:
 
 def _loses_by_design(run: SimulatedRun) -> bool:
     has_loss = any(check.tells_loss for check in by_gravity(run.verdict.checks).values())
-    return has_loss and bool(run.recording.info.contract.loss_trade_off)
+    return has_loss and bool(run.recording.info.contract.loss_trade_offs)
 
 
 def _size_of(recording: Recording) -> RunSize:

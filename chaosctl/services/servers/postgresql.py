@@ -20,6 +20,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from chaosctl.node.pattern import LossEvent
 from chaosctl.services.containers.container import Login
 from chaosctl.services.disk.power_cut import can_lose_power
 from chaosctl.services.network.addresses import split_address
@@ -125,12 +126,13 @@ class PostgreSql(SqlSystem):
     """For each client, its connection to this node for transactions that only read."""
 
     @classmethod
-    def why_writes_may_be_lost(cls, options: PostgreSqlOptions, node_count: int) -> str:
+    def why_writes_may_be_lost(cls, options: PostgreSqlOptions, node_count: int) -> dict[LossEvent, str]:
         if options.synchronous_commit == "off":
-            return 'With synchronous_commit = "off", a crash loses the last commits.'
+            return {"crash": 'With synchronous_commit = "off", a crash loses the last commits.'}
         if node_count > 1 and (options.synchronous_commit == "local" or options.local_commits):
-            return "Asynchronous replication acknowledges commits before a standby has them, so a failover loses some."
-        return ""
+            why = "Asynchronous replication acknowledges commits that a standby lacks."
+            return {"failover": why, "two-leaders": why}
+        return {}
 
     @classmethod
     def isolation_level(cls, options: PostgreSqlOptions) -> str:

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from chaosctl.node.pattern import LossEvent
 from chaosctl.services.network.addresses import Address, split_address
 from chaosctl.services.servers.queries import RedisQuery
 from chaosctl.services.servers.system import Rejected, ServerNode, System, SystemOptions, parse_stored_value
@@ -60,8 +61,9 @@ class RedisSentinel(System):
     """Whether the node starts for the first time, and not after a crash. `start` sets this."""
 
     @classmethod
-    def why_writes_may_be_lost(cls, options: RedisSentinelOptions, node_count: int) -> str:  # noqa: ARG003 - always.
-        return "Redis acknowledges writes before a replica has them, so a failover loses some."
+    def why_writes_may_be_lost(cls, options: Any, node_count: int) -> dict[LossEvent, str]:  # noqa: ARG003 - always.
+        why = "Redis acknowledges writes before a replica has them."
+        return {"failover": why, "two-leaders": why}
 
     def start(self) -> list[list[str]]:
         """Start a server and its sentinel. Both keep state in their config files, so these are written only once."""

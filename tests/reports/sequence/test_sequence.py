@@ -176,7 +176,7 @@ def test_diagram_has_the_rows_of_the_textbook_figure(shipped, name):
 def test_diagram_follows_one_of_many_transactions(simulated):
     lines = rows_as_text(simulated("two-phase-commit/coordinator-crash"))
     assert sum(line.startswith("client>") for line in lines) == 1
-    assert any('crash before its fsync (failpoint "decision"); not fsynced: commit/' in line for line in lines)
+    assert any('crash before its fsync at "decision"; not fsynced: commit/' in line for line in lines)
     assert lines[-1].endswith(" aborts")
 
 

@@ -20,7 +20,7 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from chaosctl.analysis.checks.evidence import value_text
+from chaosctl.analysis.checks.evidence import MAX_EXAMPLES, value_text
 from chaosctl.analysis.checks.isolation.graph import Edge, EdgeKind
 from chaosctl.analysis.checks.isolation.inference import MAX_EDGES_PER_KEY, Inference, Updaters, read_phrase
 from chaosctl.analysis.checks.isolation.levels import Level
@@ -270,13 +270,13 @@ class ListAppend(Inference):
     def _explain_wr(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         for key, elements in self._reads_of(self.txns[edge.after]):
             if elements and self._appends[key].writers.get(elements[-1]) == edge.before:
-                yield f"{b} {read_phrase(key, elements)}, and {a} had appended the last element"
+                yield f"{b} {_short_read_phrase(key, elements)}, and {a} had appended the last element"
 
     def _explain_rw(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         for key, elements in self._reads_of(self.txns[edge.before]):
             if edge.after in self._appends[key].next_writers[len(elements)]:
                 missed = value_text(self._first_append_from(edge.after, key, len(elements)))
-                yield f"{a} {read_phrase(key, elements)}, without the {missed} that {b} appended"
+                yield f"{a} {_short_read_phrase(key, elements)}, without the {missed} that {b} appended"
 
     def _explain_ww(self, edge: Edge, a: str, b: str) -> Iterator[str]:
         for key in self._reads:
@@ -311,3 +311,10 @@ def _unmet_expectation(elements: Version, expected_list: Version | None, own_app
 
 def _ends_with(elements: Version, suffix: Version) -> bool:
     return not suffix or elements[-len(suffix) :] == suffix
+
+
+def _short_read_phrase(key: Key, elements: Version) -> str:
+    """Only count the elements of a long list, for a sentence that is about one of them."""
+    if len(elements) > MAX_EXAMPLES:
+        return f"read {len(elements)} elements of key {value_text(key)}"
+    return read_phrase(key, elements)

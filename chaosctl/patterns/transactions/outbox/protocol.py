@@ -295,7 +295,7 @@ class Damaged(Event):
     gid: str
     kind: DiscrepancyKind
 
-    caption = "a row is corrupted, {kind}"
+    caption = "has a corrupted row, {kind}"
     cells = {"branch": "corrupted"}
 
 

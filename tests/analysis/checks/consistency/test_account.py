@@ -71,8 +71,8 @@ def test_loss_evidence_names_the_nodes():
     assert result.why == "1 acknowledged write is lost."
     assert [evidence.text.partition(" at ")[0] for evidence in result.evidence] == [
         "n1 acknowledged withdraw 2",
-        "n2 adopted the data of another node, and discarded writes of its own",
-        "n1 returned a result without withdraw 2",
+        "n2 discarded writes of its own, and resynced from another node",
+        "n1 served a read without withdraw 2",
     ]
 
 

@@ -1,0 +1,214 @@
+"""The note "Why": the mechanism behind a loss of data or an outage.
+
+    Why     Asynchronous replication acknowledges a write before the backup has it.
+    Accept  thresholds = ["lost-writes <= 36"]
+
+Each explanation needs an event of this run, such as a failover after a lost write, or a file that a power cut has
+reverted. A setting alone explains nothing, because a design that can lose writes in one way may have lost them in
+another.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import replace as replace_recording
+
+from msgspec.structs import replace
+
+from chaosctl.analysis.checks import DURABILITY
+from chaosctl.analysis.facts.leadership import Overlap, overlaps_of, terms_of
+from chaosctl.analysis.facts.node_lifetimes import nodes_down_at, nodes_with_disk_loss
+from chaosctl.analysis.facts.phases import FaultPeriod, Phases
+from chaosctl.analysis.facts.quorums import quorum_at
+from chaosctl.analysis.facts.steps import fatal_last_power_cut
+from chaosctl.analysis.facts.visibility import visibility_of
+from chaosctl.analysis.facts.visibility.reported_losses import older_winners
+from chaosctl.analysis.metrics.consistency import lost_writes
+from chaosctl.analysis.verdict.accepted_losses import apply_accepted_losses
+from chaosctl.analysis.verdict.blame import last_fault_before
+from chaosctl.analysis.verdict.losses import Miss, losses_of
+from chaosctl.node.file_points import Reversion, describe_point
+from chaosctl.node.pattern import LossEvent
+from chaosctl.recording.event_types.runner import FileReverted, PointReached, WriteTorn
+from chaosctl.recording.events import events_of
+from chaosctl.recording.files.stored_run import StoredRun
+from chaosctl.recording.files.verdict_document import Verdict
+from chaosctl.recording.recording import Recording, cached_per_recording
+from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
+from chaosctl.reports.details.blame import blame_of
+from chaosctl.reports.screen.blocks import DETAIL, Note
+from chaosctl.reports.timeline.shown_outages import longest_outage
+from chaosctl.support.text import printable
+
+MISSING_FSYNC: dict[Reversion, str] = {
+    "renamed-back": 'undid the rename of "{old_name}" to "{file}" at {node}: the directory needs an fsync after it',
+    "emptied": 'left "{file}" at {node} empty: its content needs an fsync before a rename',
+    "restored": 'restored the old "{file}" at {node}: the directory needs an fsync after a removal',
+    "removed": 'removed "{file}" at {node}: a new file and its directory both need an fsync',
+}
+"""What a power cut did, the most telling first. It also reverts files that do not matter, such as a draft."""
+
+MAX_FILE_CALLS = 10
+
+
+def why_notes(run: StoredRun) -> list[Note]:
+    """Return what explains the run's failure or its longest outage, and the threshold that would accept its loss."""
+    notes = []
+    if failed_checks(run):
+        notes += [Note("Why", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
+        notes += [Note(DETAIL, text) for text in _last_file_calls(run)]
+    if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
+        notes += [Note("Why", _why_lost(run.recording)), Note("Accept", _accepting_threshold(run))]
+    if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
+        notes.append(Note("Why", _why_no_failover(run.recording)))
+    return [Note(label, printable(text)) for label, text in notes if text]
+
+
+# Lost writes.
+
+
+def _why_lost(recording: Recording) -> str:
+    """Return the explanation that fits the most lost writes, or "" if none fits any."""
+    counts = Counter(filter(None, (_explanation_of(recording, loss) for loss in losses_of(recording))))
+    return max(counts, key=counts.__getitem__, default="")
+
+
+def _explanation_of(recording: Recording, loss: Miss) -> str:
+    acknowledged_ns = loss.write.ended_ns
+    terms = terms_of(recording)
+    leaders = {term.node for term in terms if term.start_ns <= acknowledged_ns <= term.end_ns}
+    successors = {term.node for term in terms if acknowledged_ns < term.start_ns <= loss.read.ended_ns} - leaders
+    if len(successors) == 1 and successors <= nodes_down_at(recording, acknowledged_ns):
+        return f"{min(successors)} missed writes while it was down, and became leader with a stale copy."
+
+    has_happened: dict[LossEvent, bool] = {
+        "two-leaders": any(start_ns <= acknowledged_ns <= end_ns for start_ns, end_ns, _ in _overlaps(recording)),
+        "failover": bool(successors),
+        "crash": any(fault.row.is_crash_start and fault.start_ns > loss.write.sent_ns for fault in loss.candidates),
+        "conflict": loss.write.invoked.index in _conflict_losers(recording),
+    }
+    trade_offs = recording.info.contract.loss_trade_offs
+    return next((trade_offs[event] for event in has_happened if has_happened[event] and event in trade_offs), "")
+
+
+@cached_per_recording
+def _overlaps(recording: Recording) -> list[Overlap]:
+    return overlaps_of(recording, only_running=True)
+
+
+@cached_per_recording
+def _conflict_losers(recording: Recording) -> set[int]:
+    """Return the invocations of the writes that gave way to an older one."""
+    return {conflict.loser.invocation_index for conflict in older_winners(recording, visibility_of(recording).writes)}
+
+
+def _accepting_threshold(run: StoredRun) -> str:
+    """Return the setting with which a run that has lost writes by design would pass, or "" if there is none."""
+    recording, info, verdict = run.recording, run.recording.info, run.verdict
+    assert verdict is not None, "a check has failed"
+    losses = lost_writes(recording)
+    is_open = verdict.expected is Verdict.PASS and not verdict.reasons
+    if not is_open or not info.contract.loss_trade_offs or not losses.lost_count or losses.perhaps_count is None:
+        return ""
+    if any(each.metric == "lost-writes" or each.result is not Verdict.PASS for each in verdict.thresholds):
+        return ""
+
+    limit = losses.lost_count + losses.perhaps_count
+    accepting = replace(info, contract=replace(info.contract, accepted_lost_writes=limit))
+    remaining = apply_accepted_losses(replace_recording(recording, info=accepting), verdict.checks, must_fail=()).checks
+    if any(check.result is not Verdict.PASS for check in remaining.values()):
+        return ""
+    rate = f" with workload.rate = {info.load.default_rate:g}" if info.load.is_rate_lowered else ""
+    return f'expect.thresholds = ["lost-writes <= {limit}"]{rate}'
+
+
+# The files of a real program.
+
+
+def _effects_of_power_cut(run: StoredRun) -> Iterator[str]:
+    """Yield which write the power cut that is to blame has torn, and which fsync it found missing."""
+    tears = [tear for tear in events_of(run.recording, WriteTorn) if _follows_cause(run, tear.time)]
+    for tear in tears[:1]:
+        kept = f"{tear.boundary - tear.start} of {tear.end - tear.start} bytes"
+        yield f'tore a write to "{tear.file}" at {tear.node}: it kept {kept}, up to offset {tear.boundary}'
+    files = [file for file in events_of(run.recording, FileReverted) if _follows_cause(run, file.time)]
+    if file := min(files, key=lambda file: list(MISSING_FSYNC).index(file.how), default=None):
+        yield MISSING_FSYNC[file.how].format(file=file.file, old_name=file.old_name, node=file.node)
+
+
+def _follows_cause(run: StoredRun, time_ns: int) -> bool:
+    if cut := fatal_last_power_cut(run.recording):
+        return time_ns >= cut.time
+    return last_fault_before(time_ns, run.recording) in blame_of(run).causes
+
+
+def _last_file_calls(run: StoredRun) -> Iterator[str]:
+    """Yield what a program did just before each crash at a point that may be to blame."""
+    blame = blame_of(run)
+    crashes = {fault.row.point: fault.row for fault in blame.causes or blame.earlier if fault.row.fault.file_point}
+    for crash in crashes.values():
+        passes = events_of(run.recording, PointReached)
+        own_passes = [each for each in passes if each.node in crash.targets and each.time <= crash.time]
+        for reached in own_passes[-1:]:
+            calls = ", ".join(reached.file_calls[-MAX_FILE_CALLS:]) or "none"
+            yield f"{reached.node} crashed {describe_point(reached.point)}. Its last file system calls: {calls}."
+
+
+# An outage without a failover.
+
+
+def _why_no_failover(recording: Recording) -> str:
+    """Return a reason if the longest outage happened because no node could replace the leader, and otherwise ""."""
+    outage = longest_outage(recording)
+    if outage is None:
+        return ""
+    for fault in Phases.of(recording).faults:
+        is_in_outage = outage.start_ns < fault.end_ns and fault.start_ns < outage.end_ns
+        leader = _unreplaced_leader(recording, fault) if is_in_outage else ""
+        if not leader:
+            continue
+        if reason := recording.info.membership.why_no_failover or _why_no_election(recording, fault, leader):
+            return f"No node replaced {leader} during the fault. {reason}"
+    return ""
+
+
+def _unreplaced_leader(recording: Recording, fault: FaultPeriod) -> str:
+    """Return the leader that this fault crashed or cut off, if no other node led during the fault. Otherwise ""."""
+    terms = [term for term in terms_of(recording) if term.start_ns < fault.end_ns and fault.start_ns <= term.end_ns]
+    leaders = {term.node for term in terms}
+    if len(leaders) != 1 or not fault.row.silences_node:
+        return ""
+    leader = leaders.pop()
+    if not fault.row.cuts:  # The fault cuts no links, so it silences just its targets, as a crash does.
+        return leader if leader in fault.row.targets else ""
+    running = set(recording.info.nodes) - nodes_down_at(recording, fault.start_ns)
+    keeps_quorum = quorum_at(recording, fault.start_ns).is_met_by(_reached_by(leader, running, fault))
+    return "" if keeps_quorum else leader
+
+
+def _why_no_election(recording: Recording, fault: FaultPeriod, leader: str) -> str:
+    """Return a sentence if too few voters could reach each other at the end of a fault, and otherwise "".
+
+    For example, a partition splits five nodes into {n1}, {n2, n3} and {n4, n5}, and n1 was the leader. Each candidate
+    reaches two voters, itself included, but needs three.
+    """
+    info = recording.info
+    members = frozenset(info.membership.members)
+    needed = info.membership.failover_quorum
+    if info.membership.changes_members:
+        quorum = quorum_at(recording, fault.start_ns)
+        members, needed = quorum.voters, quorum.to_elect
+
+    last_active_ns = fault.end_ns - 1
+    voters = set(members) - {leader} - nodes_down_at(recording, last_active_ns)
+    if not fault.row.cuts:  # The targets cannot vote even if they are not down, as in a pause.
+        voters.difference_update(fault.row.targets)
+    votes = max((len(_reached_by(voter, voters, fault)) for voter in voters), default=0)
+    if votes >= needed:
+        return ""
+    return f"A new leader needs {needed} of {len(members)} votes, but could get only {votes}."
+
+
+def _reached_by(node: str, nodes: Iterable[str], fault: FaultPeriod) -> set[str]:
+    """Return the members of `nodes` that `node` can talk with in both directions. A node always reaches itself."""
+    cuts = [set(cut) for cut in fault.row.cuts]
+    return {other for other in nodes if {node, other} not in cuts}
