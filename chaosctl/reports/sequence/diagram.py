@@ -23,9 +23,6 @@ from chaosctl.support.text import plural
 
 ROWS = 32
 
-MAX_DECISIVE_ROWS = 18
-"""This many decisive steps of a failure get a row, with the messages that they handle, even beyond the limit."""
-
 FAR_CLIENT = f"{CLIENT} "
 """The name of the lifeline for the clients on the far side of a partition. All other clients share CLIENT.
 
@@ -97,58 +94,21 @@ class Diagram:
     Steps that are in no group get the rows that remain.
     """
     is_whole: bool = False
-    """Whether each step gets a row of its own with all its words, whatever the limit."""
+    """Whether each step gets a row of its own with all its words."""
 
-    def rows(self, limit: int | None = None) -> list[DiagramRow]:
-        """Return at most `limit` rows, or the decisive steps of a failure if they need more.
-
-        By default, there is room for each essential or decisive step and a fold after it. If `limit` leaves no room to
-        mark the folds between the decisive steps, one last row counts all arrows that are left out.
-        """
+    def rows(self) -> list[DiagramRow]:
+        """Return about ROWS rows, or more if each essential or decisive step and a fold after it need them."""
         if self.is_whole:
             return self.rows_of(self.steps)
         joined = self._joined_steps
         decisive = list(dict.fromkeys(self._positions[step] for step in self.decisive if step in self._positions))
         decisive = decisive[: ROWS - 1]
-        if limit is None:
-            essential = {position for position, step in enumerate(joined) if step.rank == StepRank.ESSENTIAL}
-            limit = min(2 * ROWS, max(ROWS, rows_needed(joined, essential.union(decisive))))
+        essential = {position for position, step in enumerate(joined) if step.rank == StepRank.ESSENTIAL}
+        limit = min(2 * ROWS, max(ROWS, rows_needed(joined, essential.union(decisive))))
         if len(joined) <= limit:
             return self._rows_at(set(range(len(joined))))
-        if rows_needed(joined, set(decisive)) > limit:
-            return self._rows_without_folds(decisive, limit)
         groups = [self._positions_of(group) for group in self.groups]
         return self._rows_at(RowChooser(joined, self._causes_by_position, limit).choose(decisive, groups))
-
-    def _rows_without_folds(self, decisive: list[int], limit: int) -> list[DiagramRow]:
-        joined = self._joined_steps
-        nearest = decisive[: max(limit - 1, MAX_DECISIVE_ROWS)]
-        kept = set(nearest).union(*map(self._messages_handled_by, nearest))
-        if len(kept) + 1 == len(joined):  # The last step takes no more room than a row that counts it.
-            kept = set(range(len(joined)))
-        rows = [row for row in self._rows_at(kept) if not row.is_fold]
-        if mark := _fold_mark([step for position, step in enumerate(joined) if position not in kept]):
-            total = replace(mark, time_ns=rows[-1].step.time_ns, text=f"{mark.text} around these steps")
-            rows.append(rows[-1]._replace(step=total))
-        return rows
-
-    def _messages_handled_by(self, position: int) -> set[int]:
-        """Return the arrows without which a step makes no sense: a vote needs its request, and "accepts" its accept.
-
-        A step that is important in itself, such as a new leader, needs none.
-        """
-        joined = self._joined_steps
-        step = joined[position]
-        is_reaction = step.is_answer if isinstance(step, Arrow) else step.kind == "event"
-        if not is_reaction or step.rank < StepRank.STEP:
-            return set()
-        handled = self._arrows_behind(position)
-        answers = [cause for cause in handled if isinstance(arrow := joined[cause], Arrow) and arrow.is_answer]
-        return handled.union(*map(self._arrows_behind, answers))
-
-    def _arrows_behind(self, position: int) -> set[int]:
-        causes = self._causes_by_position.get(position, ())
-        return {cause for cause in causes if isinstance(self._joined_steps[cause], Arrow)}
 
     def _rows_at(self, kept: set[int]) -> list[DiagramRow]:
         """Return the rows of these positions, and a mark for each fold."""

@@ -1,8 +1,7 @@
 """Chooses the steps that get a row, if a diagram has more steps than rows.
 
 A step gets a row only together with all that caused it. Only an essential step, such as a fault, or a decisive step
-of a failure keeps its row if there is no room for its causes. If not even the decisive steps fit, `Diagram.rows`
-chooses among those.
+of a failure keeps its row if there is no room for its causes.
 """
 
 from bisect import bisect_left

@@ -40,12 +40,12 @@ SIGN_BY_NOTE_KIND = {"fault": "✗", "violation": "✗", "pause": "‖", "fold":
 TO_ASCII = str.maketrans("│┃┊├┤┼─◄►●‖✗⋮╏", "|H:+++-<>*=x:#")
 
 
-def diagram_lines(diagram: Diagram, symbols: Symbols, width: int, limit: int | None = None) -> list[str]:
-    """Return the headings and at most `limit` rows, in lines of at most `width` characters.
+def diagram_lines(diagram: Diagram, symbols: Symbols, width: int) -> list[str]:
+    """Return the headings and the rows, in lines of at most `width` characters.
 
     A row with many words takes two lines.
     """
-    rows = diagram.rows(limit)
+    rows = diagram.rows()
     if not rows or not diagram.lifelines:
         return []
     margin = max(len(time_text(row.step.time_ns)) for row in rows) + 2

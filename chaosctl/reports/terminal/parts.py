@@ -34,9 +34,9 @@ MAX_TEXT_WIDTH = 100  # Longer lines are hard to read.
 MIN_QUOTE_WIDTH = 30
 
 
-def diagram_block(diagram: Diagram, symbols: Symbols, width: int, limit: int | None = None) -> RenderableType:
-    """Lay out at most `limit` rows of a sequence diagram."""
-    lines = diagram_lines(diagram, symbols, width - INDENT, limit)
+def diagram_block(diagram: Diagram, symbols: Symbols, width: int) -> RenderableType:
+    """Lay out a sequence diagram."""
+    lines = diagram_lines(diagram, symbols, width - INDENT)
     return Group(*(Text(f"  {line}", no_wrap=True, overflow="crop") for line in lines))
 
 

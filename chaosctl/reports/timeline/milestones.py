@@ -27,9 +27,6 @@ class Milestone(NamedTuple):
     text: str
     events: tuple[str, ...]
     nodes: tuple[str, ...]
-    name: str = ""
-    """The name of the event. It is empty for the choice of a value in Paxos, which is derived from a quorum."""
-    transaction: str = ""
 
 
 @cached_per_recording
@@ -69,6 +66,4 @@ def _first_events(recording: Recording) -> Iterator[Milestone]:
             remarks.append(f"first of {len(events)} times")
         if remarks:
             text += f" ({', '.join(remarks)})"
-        yield Milestone(
-            first.time, text, events=(first.id,), nodes=(first.node,), name=name, transaction=transaction_or_task
-        )
+        yield Milestone(first.time, text, events=(first.id,), nodes=(first.node,))

@@ -76,7 +76,8 @@ def test_the_steps_of_a_loss_have_the_write_its_cause_the_new_leader_and_the_rea
 
 @pytest.mark.thorough
 def test_the_steps_of_a_counterexample_have_the_numbers_of_its_inputs():
-    Path("e.toml").write_text('system = { pattern = "two-phase-commit", broken = "presume-commit" }')
+    system = 'system = { pattern = "tcc", broken = "unlogged-decision" }'
+    Path("e.toml").write_text(f"{system}\nverify = {{ timers = 0, operations = 1 }}")
     assert CliRunner().invoke(app, ["verify", "e.toml"]).exit_code == 1
     run = read_run(next(Path("results").rglob("steps.json")).parent)
     inputs = read_steps(run.folder, run.recording.info.nodes)

@@ -6,10 +6,10 @@ from chaosctl.reports.sequence.of_run import diagram_of
 from chaosctl.reports.sequence.steps import Arrow
 
 
-def rows_as_text(run, limit=None):
+def rows_as_text(run):
     """Return each row as "n1>n2,n3 words" or "n1 words". A receiver that a message did not reach is "!n2"."""
     lines = []
-    for step, *_ in diagram_of(run).rows(limit):
+    for step, *_ in diagram_of(run).rows():
         who = ",".join(sorted(step.lifelines))
         if isinstance(step, Arrow):
             receivers = ["!" * (name in step.lost) + name for name in sorted(step.receivers)]

@@ -35,9 +35,8 @@ BUGS = {
 @pytest.mark.rows(ci=5)
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", BUGS)
-def test_a_diagram_of_any_length_shows_the_planted_bug(shipped, name):
-    for limit in (5, 20, None):
-        assert_has_rows(rows_as_text(shipped, limit), BUGS[name])
+def test_a_diagram_shows_the_planted_bug(shipped, name):
+    assert_has_rows(rows_as_text(shipped), BUGS[name])
 
 
 @pytest.mark.thorough

@@ -321,17 +321,16 @@ def test_order_completes_after_a_partition_that_is_too_busy_to_read_whole(simula
 def test_a_diagram_follows_the_log_and_fits_and_folds_no_cause_of_what_it_draws(shipped):
     diagram = diagram_of(shipped)
     assert_arrows_are_in_the_log_and_fit(shipped, diagram)
-    for limit in (12, 20, ROWS):
-        steps = [step for step, *_ in diagram.rows(limit)]
-        # A node also gets its own broadcast, without an arrow. With [cpu], it does so before the other copies leave.
-        received = {(node, step.topic) for step in steps if isinstance(step, Arrow) for node in step.senders}
-        for step in steps:
-            actors = step.senders if isinstance(step, Arrow) else step.lifelines
-            if step.topic in CAUSES and step.rank != StepRank.ESSENTIAL:
-                wanted = {(node, topic) for node in actors for topic in CAUSES[step.topic].split("|")}
-                assert wanted & received, (limit, step)
-            if isinstance(step, Arrow):
-                received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
+    steps = [step for step, *_ in diagram.rows()]
+    # A node also gets its own broadcast, without an arrow. With [cpu], it does so before the other copies leave.
+    received = {(node, step.topic) for step in steps if isinstance(step, Arrow) for node in step.senders}
+    for step in steps:
+        actors = step.senders if isinstance(step, Arrow) else step.lifelines
+        if step.topic in CAUSES and step.rank != StepRank.ESSENTIAL:
+            wanted = {(node, topic) for node in actors for topic in CAUSES[step.topic].split("|")}
+            assert wanted & received, step
+        if isinstance(step, Arrow):
+            received |= {(node, step.topic) for node in step.lifelines if node not in step.lost}
 
 
 @pytest.mark.rows(quick=1)
