@@ -175,13 +175,3 @@ def test_a_refused_client_asks_elsewhere_but_not_a_crashed_node(simulate):
     moved = [call for call in calls if call.last.refused_by and call.due_ns > NS_PER_S]
     assert moved
     assert not any(call.has_timed_out for call in moved)
-
-
-@pytest.mark.conformance
-@pytest.mark.parametrize(
-    ("arguments", "words"), [([], "clients that retry on other nodes"), (["--set", STICKY], "sticky clients")]
-)
-def test_reports_say_which_clients_ran(program, tmp_path, arguments, words):
-    (tmp_path / "raft.toml").write_text(RAFT.replace('"6s"', '"500ms"'))
-    for command in (["run", "--simulate", "--all"], ["sweep", "--seeds", "1"]):
-        assert words in " ".join(program.run(*command, "raft.toml", *arguments).stdout.split())
