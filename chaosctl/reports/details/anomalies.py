@@ -81,25 +81,11 @@ def found_anomalies(run: StoredRun) -> list[FoundAnomaly]:
     return [anomaly._replace(causes=_causes_of(run, anomaly)) for anomaly in first_of_kind.values()]
 
 
-def damage_times_ns(run: StoredRun) -> dict[str, tuple[int, ...]]:
-    """Return when each damage happened, by its text, for a plot. Damage without known times is left out."""
-    return {
-        anomaly.text: anomaly.damage.times_ns
-        for anomaly in found_anomalies(run)
-        if anomaly.damage and anomaly.damage.times_ns
-    }
-
-
 def main_anomaly(run: StoredRun) -> FoundAnomaly | None:
     """Return the damage of the gravest failed check, or None if no failed check states any."""
     order = list(failed_checks(run))
     anomalies = [anomaly for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage]
     return min(anomalies, key=lambda anomaly: order.index(anomaly.check), default=None)
-
-
-def has_several_cases(run: StoredRun) -> bool:
-    """Return whether some damage of a failed check has happened several times. A report then tells only the first."""
-    return any(anomaly.check and anomaly.damage and anomaly.damage.is_total for anomaly in found_anomalies(run))
 
 
 def _anomalies_of_check(name: str, check: CheckResult, counted: dict[CountedAnomaly, Damage]) -> list[FoundAnomaly]:

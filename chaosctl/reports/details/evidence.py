@@ -26,7 +26,7 @@ from chaosctl.recording.files.verdict_document import CheckResult, Evidence, Ver
 from chaosctl.reports.details.anomalies import distinct_causes, failed_checks
 from chaosctl.reports.details.blame import Acquittal, blame_of
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
-from chaosctl.reports.sequence.service import failure_to_draw
+from chaosctl.reports.sequence.service import with_last_failure
 from chaosctl.reports.sequence.words import request_words
 from chaosctl.reports.wording.commands import run_argument
 from chaosctl.reports.wording.fault_text import list_active_faults
@@ -125,7 +125,8 @@ def _explain(run: StoredRun, name: str, check: CheckResult) -> Explanation:
         rows.append(("expected", _expectation_text(name, check)))
     for number, text in enumerate(fact_texts(check.evidence)):
         rows.append(("evidence" if number == 0 else "", text))
-    rows.append(("fault", _faults_text(run, _as_in_diagram(run, name, check), flow)))
+    as_drawn = with_last_failure(run.recording, check) if has_failed else check
+    rows.append(("fault", _faults_text(run, as_drawn, flow)))
     filled_rows = [(label, text) for label, text in rows if text]
 
     command = ""
@@ -148,18 +149,6 @@ def _cited_request_flow(run: StoredRun, name: str, check: CheckResult) -> Reques
         return first_request(run.recording, check)
     except BadInput:  # A damaged log must not hide the verdict.
         return None
-
-
-def _as_in_diagram(run: StoredRun, name: str, check: CheckResult) -> CheckResult:
-    """Return the check's result with the evidence that its sequence diagram shows.
-
-    The diagram of a failed check may pick a clearer example than the check did, and the row "fault" must agree with
-    that example. If the diagram shows a different failure altogether, the check keeps its own evidence.
-    """
-    if check.result != "fail":
-        return check
-    drawn_name, drawn_check = failure_to_draw(run, name, check)
-    return drawn_check if drawn_name == name else check
 
 
 def _faults_text(run: StoredRun, check: CheckResult, flow: RequestFlow | None) -> str:

@@ -112,14 +112,6 @@ def threshold_lines(run: StoredRun) -> list[ResultLine]:
     ]
 
 
-def threshold_name(threshold: ThresholdResult) -> str:
-    """Return "availability", or with a scope "availability (faults, minority, write)"."""
-    metric = join_nonempty(" ", threshold.metric, threshold.type)
-    phase = "" if threshold.phase == "all" else threshold.phase
-    scope = join_nonempty(", ", phase, threshold.side, region_label(threshold.region), threshold.fault, threshold.f)
-    return printable(f"{metric} ({scope})" if scope else metric)
-
-
 def _finding(run: StoredRun, threshold: ThresholdResult) -> str:
     """Return "94 %, from 412 samples", and then how the operations that have missed the threshold ended."""
     if threshold.value is None:

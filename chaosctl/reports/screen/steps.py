@@ -26,7 +26,6 @@ from typing import NamedTuple
 from chaosctl.analysis.facts.leadership import terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.request_flow import CLIENT
-from chaosctl.analysis.verdict.gravity import violated_by_ns
 from chaosctl.faults.node_faults import Crash
 from chaosctl.recording.files.stored_run import StoredRun, read_steps
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
@@ -89,10 +88,11 @@ def steps_of(run: StoredRun) -> list[Step]:
     evidence = _evidence(run.recording, check, diagram)
     periods = _faults_that_matter(run)
     faults = _starts_of(run.recording, periods)
-    reactions = _reactions(run.recording, check, diagram, periods, evidence)
+    findings = _findings(check)
+    reactions = _reactions(run.recording, diagram, periods, [*evidence, *findings])
 
     # The two ends of the evidence make the violation. Then each source gets a turn before any gets the rest.
-    ends = [*_findings(check), *evidence[-1:], *evidence[:1]]
+    ends = [*findings, *evidence[-1:], *evidence[:1]]
     by_priority = [*ends, *faults[:2], *evidence, *reactions[:1], *faults, *reactions]
     chosen = list(dict.fromkeys(by_priority))[:MAX_STEPS]
     chosen.sort(key=lambda moment: (moment.time_ns, moment.place, evidence.index(moment) if moment in evidence else 0))
@@ -218,11 +218,11 @@ def _fault_text(recording: Recording, fault: FaultPeriod) -> str:
 
 
 def _reactions(
-    recording: Recording, check: CheckResult, diagram: Diagram, faults: Sequence[FaultPeriod], evidence: list[_Moment]
+    recording: Recording, diagram: Diagram, faults: Sequence[FaultPeriod], evidence: list[_Moment]
 ) -> list[_Moment]:
     """Return the reactions that say something new, the most telling first."""
     since_ns = min((fault.start_ns for fault in faults), default=0)
-    until_ns = violated_by_ns(check)
+    until_ns = max((moment.time_ns for moment in evidence), default=END_OF_TIME)
     found = [*_failovers(recording, faults, until_ns), *_ends_of(recording, faults, until_ns)]
     for step in reversed(diagram.steps) if diagram.is_whole else diagram.decisive:
         if isinstance(step, Arrow):

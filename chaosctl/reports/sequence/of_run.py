@@ -35,7 +35,7 @@ from chaosctl.reports.sequence.excerpt.excerpt import Excerpt
 from chaosctl.reports.sequence.notes import MAX_LOCAL_COMMIT_ENTRIES, Notes, commits_at_once
 from chaosctl.reports.sequence.priorities import DrawnStep, Priorities
 from chaosctl.reports.sequence.request import diagram_of_request
-from chaosctl.reports.sequence.service import failure_to_draw, lost_operations
+from chaosctl.reports.sequence.service import lost_operations, with_last_failure
 from chaosctl.reports.sequence.steps import Note, Step, StepRank
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage
 from chaosctl.reports.sequence.tracing import MAX_ENTRIES, entries_between
@@ -61,7 +61,7 @@ def diagram_of(run: StoredRun) -> Diagram | None:
             diagram = diagram_of_request(flow)
         else:
             if failure and not failure.is_threshold:
-                failure = _Failure(*failure_to_draw(run, failure.name, failure.result))
+                failure = _Failure(failure.name, with_last_failure(recording, failure.result))
             diagram = _diagram_of_nodes(recording, _excerpt_of(run, failure))
     except BadInput as error:  # A damaged log must not hide the verdict. The report lists it as a problem.
         recording.notes.append(str(error))

@@ -193,9 +193,7 @@ class _Tracker:
             return None
         message.lost_because = ""
         is_duplicate = message.delivered_ns is not None
-        if is_duplicate:
-            message.is_duplicated = True
-        else:
+        if not is_duplicate:
             message.delivered_ns = row.time
         self._last_seen_by_node_and_thread[message.receiver, message.thread] = message
         delivery = self._last_delivery_by_node[message.receiver] = Delivered(row.time, message, is_duplicate)

@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 
 from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.faults.node_faults import Crash, NodeFault
+from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
@@ -83,17 +83,6 @@ def list_active_faults(active: Sequence[FaultPeriod], all_nodes: Sequence[str], 
 def name_and_kind(row: FaultRow) -> str:
     """Return "split (partition)", or only the name if that contains the kind."""
     return row.name if row.kind in row.name else f"{row.name} ({row.kind})"
-
-
-def occurrence_name(fault: FaultPeriod, all_faults: Sequence[FaultPeriod]) -> str:
-    """Return the name of a fault with what that leaves open: "crash-n2", "crash on n2" or "crash on n2 at 1.400 s"."""
-    row = fault.row
-    name = row.name
-    if isinstance(row.fault, NodeFault) and len(row.targets) == 1 and row.targets[0] not in name:
-        name += f" on {row.targets[0]}"
-    if sum(other.row.name == row.name for other in all_faults) > 1:
-        name += f" at {time_text(fault.start_ns)}"
-    return printable(name)
 
 
 def affected_nodes(row: FaultRow) -> str:

@@ -1,8 +1,6 @@
 """Format numbers, times and the names of metrics in the same way for all reports.
 
-    value, unit         format_metric (tables)   format_rounded (sentences)
-    0.87866, "share"    87.86 %                  87.8 %
-    0.09909, "s"        0.09909 s                99.1 ms
+`format_metric` gives the tables of the whole report more digits, such as "87.86 %", than `numbers.py` gives a screen.
 
 A share is a fraction from 0 to 1. A measured share is always rounded down, so that 99.999 % never appears as 100 %.
 
@@ -15,8 +13,7 @@ import math
 import re
 
 from chaosctl.analysis.facts.phases import MAJORITY, MINORITY, side_label
-from chaosctl.recording.files.measurements import REGION_PREFIX, MeasuredValue
-from chaosctl.recording.files.verdict_document import ThresholdResult
+from chaosctl.recording.files.measurements import REGION_PREFIX
 from chaosctl.support.text import bounds_in_hundredths, with_unit
 from chaosctl.support.units import NS_PER_S
 
@@ -38,11 +35,6 @@ PHASE_LABELS = {"before": "before faults", "faults": "during faults", "after": "
 PRINTED_UNITS = frozenset({"s", "ms", "1/s"})
 """Units that follow the number. Other metrics are counts, whose name says what they count."""
 
-MIN_WIDTH_S = 0.05
-"""If the two bounds of a time are closer than this, we show them only if a threshold lies between them."""
-
-FEW_SAMPLES = 200
-"""A share of so few samples is shown in whole percent."""
 
 OF_CLIENT_TIME = "of the clients' time"
 """The words after an availability if the workload has no rate (a closed loop).
@@ -72,78 +64,6 @@ def format_metric(value: float | None, unit: str) -> str:
     return with_unit(digits, unit) if unit in PRINTED_UNITS else digits
 
 
-def format_rounded(value: float, unit: str) -> str:
-    """Format a metric's value for a sentence, with three significant digits."""
-    if unit == "share":
-        percent = _percent_rounded_down(value, decimals=1)
-        return f"{percent:.0f} %" if percent in {0, 100} else f"{percent:.1f} %"
-    if unit == "s" and 0 < value < 0.1:
-        return f"{_three_digits(value * 1000)} ms"
-    return with_unit(_three_digits(value), unit) if unit in PRINTED_UNITS else _three_digits(value)
-
-
-def format_measured(
-    measured: MeasuredValue | ThresholdResult | None,
-    unit: str,
-    *,
-    at_least: str = ">=",
-    threshold_precision_s: float = 0,
-) -> str:
-    """Format a value with no more digits than the run has measured, such as "0.14 s", "67 %" or ">= 2 s".
-
-    Without a value, return "". `threshold_precision_s` is the precision of a polled time, which a `ThresholdResult`
-    does not record.
-    """
-    if measured is None or measured.value is None:
-        return ""
-    value = measured.value
-    if measured.is_lower_bound and measured.bounds:
-        value, _high = measured.bounds
-
-    if isinstance(measured, MeasuredValue):
-        precision_s = measured.extra.get("precision_s", 0)
-    else:
-        precision_s = threshold_precision_s
-        if beside_limit := _beside_limit(value, measured, unit, precision_s):
-            return beside_limit
-
-    text = _measured_digits(value, measured, unit, precision_s)
-    if measured.is_lower_bound:
-        return f"{at_least} {text}"
-    if not measured.bounds:
-        return text
-    _low, high = measured.bounds
-    return with_uncertainty(text, value, high, bound_f=measured.bound_f)
-
-
-def _beside_limit(value: float, threshold: ThresholdResult, unit: str, precision_s: float) -> str:
-    """Return words for a value that would be rounded onto a limit of its threshold, and "" for any other value.
-
-    With a limit of 0.1 s, 0.1004 s appears as "more than 0.1 s", because "0.100 s" would seem to meet the limit.
-    """
-    rounded = _measured_digits(value, threshold, unit, precision_s)
-    for limit in (threshold.min, threshold.max):
-        if limit is None or limit == value:
-            continue
-        if threshold.is_lower_bound and value < limit:  # The true value may lie on either side of the limit.
-            continue
-        if _measured_digits(limit, threshold, unit, precision_s) == rounded:
-            relation = "more" if value > limit else "less"
-            return f"{relation} than {format_limit(limit, unit)}"
-    return ""
-
-
-def _measured_digits(number: float, measured: MeasuredValue | ThresholdResult, unit: str, precision_s: float) -> str:
-    """Format a number with as many digits as this measurement supports."""
-    would_look_like_zero = 0 < number < 0.01
-    if unit == "share" and measured.samples <= FEW_SAMPLES and not would_look_like_zero:
-        return f"{_percent_rounded_down(number, decimals=0):g} %"
-    if unit == "s" and number:  # Always in seconds, so that the times in a column have the same unit.
-        is_rough = bool(measured.bounds) or precision_s >= 0.01  # A third decimal would be noise.
-        return f"{number:.2f} s" if is_rough else f"{number:.3f} s"
-    return format_rounded(number, unit)
-
-
 def with_uncertainty(
     text: str, value: float, upper_bound_s: float, *, is_lower_bound: bool = False, bound_f: str = ""
 ) -> str:
@@ -165,44 +85,11 @@ def upper_bound_text(upper_bound_s: float, bound_f: str = "") -> str:
     return f'{at_most} s for "{bound_f}"' if bound_f else f"{at_most} s"
 
 
-def uncertainty_text(measured: MeasuredValue | ThresholdResult) -> str:
-    """Return the bounds of a time as "0.20 to 0.90 s" if they could change a reader's mind, and otherwise "".
-
-    That is so if a threshold lies between them, or if the truth may be half or twice of the value.
-    """
-    if not measured.bounds or not measured.value or measured.is_lower_bound:
-        return ""
-    low, high = measured.bounds
-    matters = high - low > MIN_WIDTH_S and (low < measured.value / 2 or high > 2 * measured.value)
-    if isinstance(measured, ThresholdResult):
-        for limit in (measured.min, measured.max):
-            if limit is not None and low < limit < high:
-                matters = True
-    if not matters:
-        return ""
-    at_least, at_most = bounds_in_hundredths(low, high)
-    text = f"{at_least} to {at_most} s"
-    return f'{text} (upper bound from "{measured.bound_f}")' if measured.bound_f else text
-
-
 def slice_label(name: str) -> str:
     """Return the display name of a slice."""
     if name in (MAJORITY, MINORITY):
         return side_label(name)
     return SLICE_LABELS.get(name, name)
-
-
-def format_limits(minimum: float | None, maximum: float | None, unit: str, *, strict: bool = False) -> str:
-    """Return what a threshold asks for: "at least 95 %", "below 1 s", "exactly 0"."""
-    if minimum is not None and minimum == maximum:
-        return f"exactly {format_limit(minimum, unit)}"
-    above, below = ("above", "below") if strict else ("at least", "at most")
-    limits = []
-    if minimum is not None:
-        limits.append(f"{above} {format_limit(minimum, unit)}")
-    if maximum is not None:
-        limits.append(f"{below} {format_limit(maximum, unit)}")
-    return " and ".join(limits)
 
 
 def format_limit(limit: float, unit: str) -> str:

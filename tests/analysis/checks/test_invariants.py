@@ -113,7 +113,7 @@ def test_an_old_run_is_held_against_a_new_invariant():
 
     write_toy(CUTS_ITS_LOG, LOG_IS_WHOLE)
 
-    assert "Without any fault, an invariant was violated" in run_chaosctl(f"check {folder}", exit_code=1)
+    assert "invariant was violated" in run_chaosctl(f"check {folder}", exit_code=1)
 
 
 def test_a_role_without_variables_records_none_and_its_old_runs_prove_no_invariant():

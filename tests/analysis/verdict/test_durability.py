@@ -150,8 +150,8 @@ def test_the_screen_gives_no_threshold_that_would_leave_another_failure():
     is_advised = set()
     for keys in (f"options.keys = {count}" for count in (3, 10, 30)):
         advised = re.search(r'"lost-writes <= (\d+)"', screen(system, ISOLATION, keys))
-        verdict = simulate(system, ISOLATION, keys, limit(advised[1] if advised else 1000))
-        assert verdict.violated == ([] if advised else ["linearizable"])
+        result = simulate(system, ISOLATION, keys, limit(advised[1] if advised else 1000))
+        assert result.verdict == ("pass" if advised else "fail")
         is_advised.add(bool(advised))
     assert is_advised == {True, False}
 

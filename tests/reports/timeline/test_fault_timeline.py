@@ -97,12 +97,12 @@ def test_step_without_recovery_is_blamed_and_its_diagram_has_the_programs_error(
     assert "read: status 500" in drawn(run)
 
 
-def test_lost_write_is_drawn_and_counted_in_its_step_although_the_check_cites_something_else(store):
+def test_lost_write_is_drawn_and_counted_in_its_step(store):
     builder = RunBuilder(**SERVICE).fault(1000, 1500, targets=["n1"]).fault(3000, 3500, targets=["n2"])
     builder.call(100, 5, f="write", value=[0, 1]).call(3100, 5, f="write", value=[0, 2]).call(3600, 5, value=[0, 1])
     for node in ("n1", "n2", "n3"):
         builder.call(9000, 5, node=node, value=[0, 1], final=True)
-    run = store(builder, failure("linearizable", evidence=[{"text": "", "operations": [0], "time_ns": 105 * MS}]))
+    run = store(builder, failure("durability", evidence=[{"text": "", "operations": [3, 5], "time_ns": 3605 * MS}]))
     assert [entry.lost_count for entry in fault_timeline_of(run).shown] == [0, 1]
     texts = drawn(run)
     assert texts[texts.index("write key 0: 2") + 1] == "ok (this write is later lost)"
