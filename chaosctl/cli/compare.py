@@ -40,7 +40,7 @@ from chaosctl.recording.files.origin import Origin, write_origin
 from chaosctl.recording.files.search_documents import CompareDocument, label_text
 from chaosctl.reports.ci import github, markdown, tidy_csv
 from chaosctl.reports.screen.blocks import Screen
-from chaosctl.reports.screen.layout import headline_text, print_screen, screen_text
+from chaosctl.reports.screen.layout import headline_text, print_screen, screen_lines, screen_text
 from chaosctl.reports.searches.compare_screen import DETAILS_FILE, compare_screen, details_table
 from chaosctl.reports.terminal.full import standard_console
 from chaosctl.reports.wording.formatting import first_paragraph
@@ -254,7 +254,8 @@ def _print_csv(comparison: Comparison, screen: Screen) -> None:
     for column in comparison.columns:
         runs += tidy_csv.runs_of_sweep(column.as_sweep(), label_text(column.label), column.label)
     print_data(tidy_csv.render(runs))
-    print_notice(screen_text(replace(screen, strip=None, table=None), is_whole=True))
+    for line in screen_lines(replace(screen, strip=None, table=None), stdout_symbols(), is_whole=True):
+        print_notice(line.plain)
 
 
 def _report_to_github(screen: Screen, document: CompareDocument, experiment: Path) -> None:

@@ -191,7 +191,7 @@ def _tolerated_notes(tolerated: Sequence[BaselineChange]) -> Iterator[Note]:
     if names := list(dict.fromkeys(change.what for change in tolerated if change.is_internal)):
         yield Note("Overhead", f"More {' and '.join(names)}, which fails only if the file names it.")
     for change in filter(_is_visible, tolerated):
-        if change.spread or (change.phase == "all" and not change.side):
+        if change.spread or (change.phase == "all" and not change.side and not change.is_internal):
             yield Note("Changed", join_nonempty(" ", _change_sentence(change), _noise_sentence(change)))
 
 

@@ -155,7 +155,10 @@ def _gate_line(name: str, column: ColumnSummary) -> GateLine:
 
 def _strip(document: CompareDocument, names: Sequence[str]) -> Strip | None:
     """Return the faults that all variants share, and then each variant's requests, own faults and damage."""
-    rows_by_column = [list(map(_strip_row, column["over_time"])) for column in document["columns"]]
+    window_count = max(map(_used_windows, document["columns"]))
+    rows_by_column = []
+    for column in document["columns"]:
+        rows_by_column.append([_strip_row(series, window_count) for series in column["over_time"]])
     if not any(row.kind == "fault" for row in chain(*rows_by_column)):
         return None
     shared = [row for row in rows_by_column[0] if row.kind == "fault" and all(row in own for own in rows_by_column)]
@@ -165,7 +168,7 @@ def _strip(document: CompareDocument, names: Sequence[str]) -> Strip | None:
         if not own_rows:
             return None
         strip_rows += own_rows
-    return Strip(STRIP_CELLS * to_ns(document["window_s"]), strip_rows)
+    return Strip(window_count * to_ns(document["window_s"]), strip_rows)
 
 
 def _rows_of_variant(name: str, column: ColumnSummary, rows: Sequence[StripRow]) -> list[StripRow]:
@@ -179,8 +182,20 @@ def _rows_of_variant(name: str, column: ColumnSummary, rows: Sequence[StripRow])
     return [requests._replace(label=f"  {name}"), *(row._replace(label=f"    {row.label}") for row in below)]
 
 
-def _strip_row(series: Series) -> StripRow:
-    cells = [*series["values"], *[None] * STRIP_CELLS][:STRIP_CELLS]
+def _used_windows(column: ColumnSummary) -> int:
+    """Return how many windows of time reach to the last request, fault or damage. A run may go on for longer."""
+    count = 1
+    for series in column["over_time"]:
+        for number, value in enumerate(series["values"], 1):
+            if value or (value == 0 and series["kind"] == "availability"):
+                count = max(count, number)
+    return count
+
+
+def _strip_row(series: Series, window_count: int) -> StripRow:
+    """Stretch the first windows of a series over all cells."""
+    values = [*series["values"], *[None] * window_count]
+    cells = [values[(2 * cell + 1) * window_count // (2 * STRIP_CELLS)] for cell in range(STRIP_CELLS)]
     if series["kind"] == "availability":
         return StripRow("requests", printable(series["name"]), cells)
     marks = [1 if cell else None for cell in cells]
@@ -294,8 +309,8 @@ def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[
     if column["client_kind"] == "sticky" and any(each["client_kind"] == "failover" for each in document["columns"]):
         yield Note("Clients", "sticky, and so never retry on another node.")
     if column["missed_step"]:  # Together, the finding and the advice would be too long to get a place.
-        finding, _, advice = column["missed_step"].partition(". ")
-        yield from (Note("Untested", f"{finding}."), Note("Advice", advice))
+        finding, _, advice = column["missed_step"].partition(", where ")
+        yield from (Note("Untested", f"{finding}."), Note("Advice", f"in those seeds, {advice}"))
 
 
 def details_table(document: CompareDocument) -> list[list[str]]:

@@ -368,7 +368,8 @@ def test_cap_is_one_picture():
     assert "lost writes" not in consistent
 
     cells = {row.label.strip(): row.cells for row in compare_screen(document).strip.rows}
-    assert max(cells["multi-paxos"][split]) < min(cells["eventual"][split]) == 1
+    during = [cell for cell, is_active in enumerate(cells["partition"]) if is_active]
+    assert all(cells["multi-paxos"][cell] < cells["eventual"][cell] == 1 for cell in during)
 
 
 @pytest.mark.thorough
