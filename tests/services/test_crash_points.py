@@ -127,8 +127,7 @@ def test_a_crash_at_the_point_loses_writes_only_if_the_order_is_wrong(wait_for_r
     exit_code, screen = chaosctl("run", EXAMPLES / "snapshot/log-first.toml", *overrides)
     assert exit_code == 1
     assert latest_run().metrics.find("lost-writes").value
-    assert '"truncate log"' in screen
-    assert "sync snapshot.new, truncate log." in chaosctl("report")[1]
+    assert "sync snapshot.new, truncate log." in screen
     assert chaosctl("run", EXAMPLES / "snapshot/log-last.toml", *overrides)[0] == 0
 
 

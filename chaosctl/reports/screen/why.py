@@ -78,7 +78,7 @@ def _explanation_of(recording: Recording, loss: Miss) -> str:
     leaders = {term.node for term in terms if term.start_ns <= acknowledged_ns <= term.end_ns}
     successors = {term.node for term in terms if acknowledged_ns < term.start_ns <= loss.read.ended_ns} - leaders
     if len(successors) == 1 and successors <= nodes_down_at(recording, acknowledged_ns):
-        return f"{min(successors)} missed writes while it was down, and became leader with a stale copy."
+        return f"{min(successors)} became leader with a stale copy: it missed writes while down."
 
     has_happened: dict[LossEvent, bool] = {
         "two-leaders": any(start_ns <= acknowledged_ns <= end_ns for start_ns, end_ns, _ in _overlaps(recording)),
