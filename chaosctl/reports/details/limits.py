@@ -3,7 +3,7 @@
 A limit is a phrase that follows the label "Untested": what was left out, and after a colon why.
 
     draining: no request was open at SIGTERM
-    large values: set workload.options.value_size = "8KiB"
+    availability: nodes answer from memory once a value is chosen
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -22,6 +22,7 @@ from chaosctl.analysis.facts.chosen_values import (
 )
 from chaosctl.analysis.facts.damaged_files import damaged_nodes, failed_final_reads, nodes_that_stayed_down
 from chaosctl.analysis.facts.drains import drains_of, refused_connection_count
+from chaosctl.analysis.facts.effects import final_reading
 from chaosctl.analysis.facts.leadership import successor_terms
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.trials import has_ended_trial
@@ -89,8 +90,9 @@ def untested(recording: Recording) -> Iterator[str]:
         return
     if recording.complete and (why := skipped_checks(recording).get(DURABILITY)):
         yield f"durability: {as_clause(why[0].lower() + why[1:])}"
-    if events_of(recording, ScenarioLearned):
-        yield "the scenario's data: `chaosctl explore` checks it"
+    has_unchecked_requests = events_of(recording, ScenarioLearned) or final_reading(recording) is None
+    if info.workload == "application" and has_unchecked_requests and not has_ended_trial(recording):
+        yield "lost or duplicate work: `chaosctl explore` looks for it"
     if operations := {call.invoked.f for call in calls_of(recording) if call.error == "not-supported"}:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
     yield from _untested_in_paxos(recording)
@@ -100,8 +102,6 @@ def untested(recording: Recording) -> Iterator[str]:
     yield from _untested_sync_errors(recording)
     if (used_up_ns := info.load.canaries_used_up_ns) is not None:
         yield f"overwritten losses after {used_up_ns / NS_PER_S:.1f} s: raise workload.options.canaries"
-    if info.service.has_small_text_values:
-        yield 'large values: set workload.options.value_size = "8KiB"'
     if spared := {event.node for event in events_of(recording, NoFileDamaged) if event.reason == "no-minority"}:
         yield f"damage to a file of {', '.join(sorted(spared))}: only a minority may be damaged in a run"
     for traffic in events_of(recording, UnlabelledTraffic):
@@ -109,8 +109,10 @@ def untested(recording: Recording) -> Iterator[str]:
 
 
 def not_tried(recording: Recording) -> dict[str, str]:
-    """Return the faults that had no effect or were left out, each with the reason."""
+    """Return the faults that had no effect, and the faults and requests that were left out, each with the reason."""
     reasons = ineffective_faults(recording) | {event.fault: event.why for event in events_of(recording, NotTried)}
+    if recording.info.service.has_small_text_values:
+        reasons["large values"] = 'if the service stores text, set workload.options.value_size = "8KiB"'
     if steps := events_of(recording, StepEnded):
         why = "clients held it back to build a backlog"
         reasons = {f"{operation} during faults": why for operation in steps[0].held_back} | reasons

@@ -1,8 +1,8 @@
 """The notes of a run: what the user could not know from the other blocks.
 
     Trouble   3 requests failed at startup: IndexError: the value does not fit
-    Adapted   rate 20/s instead of 100/s, because of the regions
     Untested  power cut, pause, delay and failover
+    Adapted   rate 20/s instead of 100/s, because of the regions
 
 Each should fit one line, because a screen has only three. Only the whole report shows the notes labelled DETAIL.
 """
@@ -41,8 +41,8 @@ from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import NS_PER_S
 
-MAX_NAMES_CHARS = 56
-"""With "and 12 more", a list of names then fits one line."""
+LINE_CHARS = 68
+"""The room for a note beside the longest label."""
 
 REASON = re.compile(r", (?:because|so that) .*")
 """The end of a clause that says why chaosctl has adapted something."""
@@ -57,8 +57,8 @@ def notes_of(run: StoredRun) -> list[Note]:
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
         *_labelled("Trouble", troubles_of(run, verdict)),
-        *_adapted_notes(recording),
         *_untested_notes(run, verdict),
+        *_adapted_notes(recording),
         *_labelled("Why", _further_causes(run, verdict)),
         *_labelled(DETAIL, _details(run, verdict)),
     ]
@@ -126,19 +126,18 @@ def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
         return _labelled(DETAIL, untested_notes(recording))
     names = list(dict.fromkeys([*largest_gaps(recording), *not_tried(recording)]))
     hidden_loss = "lost writes: later writes could hide them" if may_hide_loss(run) else ""
-    notes = _labelled("Untested", [hidden_loss, _one_line_of(names), *untested(recording)])
+    notes = _labelled("Untested", [hidden_loss, *untested(recording), _one_line_of(names)])
     return notes + _labelled(DETAIL, circumstances(recording))
 
 
 def _one_line_of(names: list[str]) -> str:
     """Return "pause, delay and failover", or "pause, delay and 7 more" if the names are too long."""
-    shown = names[:1]
-    for name in names[1:]:
-        if len(", ".join([*shown, name])) <= MAX_NAMES_CHARS:
-            shown.append(name)
-    if len(shown) < len(names):
-        shown.append(f"{len(names) - len(shown)} more")
-    return join_names(shown) if shown else ""
+    shown = list(names)
+    hidden: list[str] = []
+    while len(shown) > 1 and len(join_names([*shown, *hidden])) > LINE_CHARS:
+        shown.pop()
+        hidden = [f"{len(names) - len(shown)} more"]
+    return join_names([*shown, *hidden]) if names else ""
 
 
 def _further_causes(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:

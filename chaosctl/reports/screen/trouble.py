@@ -1,7 +1,7 @@
 """Sentences about what went wrong in a run, although no check or threshold has failed for it.
 
     3 requests failed at startup: IndexError: the value does not fit
-    SIGTERM dropped 1 of 5 requests: it got a 503 and was retried.
+    SIGTERM dropped 1 open request: it got a 503 and was retried.
     n2 did not exit within 10 s of SIGTERM, and was killed.
 
 The caller must still pass them through `printable`.
@@ -58,6 +58,10 @@ def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
         yield from node_problems(run)
     yield _failed_requests(run)
     yield _error_of_a_suspect(run, verdict)
+    if verdict.verdict is Verdict.PASS:
+        yield _two_leaders(run)
+        yield from single_points_of_failure(recording)
+        yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
     yield _dropped_requests(recording)
     yield _ignored_signals(recording)
     yield _whole_cluster_stopped(run)
@@ -66,10 +70,6 @@ def troubles_of(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     if not checks:
         for _time_ns, command, nodes in failed_handovers(recording):
             yield f'{name_nodes(nodes)} did not become leader after the command "{command}".'
-    if verdict.verdict is Verdict.PASS:
-        yield _two_leaders(run)
-        yield from single_points_of_failure(recording)
-        yield from lasting_slowness(recording, is_disturbed=bool(verdict.disturbance))
     yield from _distortions(recording, verdict)
     for step in events_of(recording, StepRepeated):
         yield f"The system stood still in {step.faults[0]}, so only a second try counts."
@@ -151,8 +151,7 @@ def _dropped_requests(recording: Recording) -> str:
     elif retried_count:
         how += f", and a retry saved {retried_count}"
     noun = "test request" if any(drain.has_dropped_probes for drain in drains) else "open request"
-    in_flight = count_text(sum(drain.in_flight_count for drain in drains), noun)
-    return f"SIGTERM dropped {count} of {in_flight}: {how}."
+    return f"SIGTERM dropped {count_text(count, noun)}: {how}."
 
 
 def _ignored_signals(recording: Recording) -> str:
