@@ -94,7 +94,7 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     else:
         tag = "failure" if result is Verdict.FAIL else "error"
         outcome = SubElement(case, tag, message=f"{screen.headline.label}: {screen.answer}", type="verdict")
-    details = [*quoted_lines(run), *tables.problem_lines(run), *tables.about_lines(run)]
+    details = [*quoted_lines(run), *tables.about_lines(run)]
     outcome.text = "\n".join([screen_text(screen, is_whole=True), "", *details])
 
 

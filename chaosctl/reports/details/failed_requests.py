@@ -32,8 +32,6 @@ MIN_NOTABLE_COUNT = 5
 
 MAX_QUOTE_CHARS = 400
 
-MULTIPLES = {1: "", 2: "twice ", 3: "3 times "}
-
 HEADINGS = ("Operations", "Percent", "Reason")
 
 
@@ -159,16 +157,15 @@ def _quote(reason: FailureReason) -> str:
 def _time(reason: FailureReason) -> str:
     """Return the timeout that ended a wait, such as "`retry_interval`, 100 ms (default)".
 
-    If the wait was not as long as the option says, the text begins with its length: "twice `retry_interval`, 100 ms".
+    If the wait was not as long as the option says, the text begins with its length: "200 ms, derived from ...".
     """
     waited_s = reason.seconds or 0.0
     value_s = waited_s if reason.option_seconds is None else reason.option_seconds
     setting = f"`{printable(reason.option)}`, {_duration(value_s)}"
     if reason.is_default:
         setting += " (default)"
-    for factor, words in MULTIPLES.items():
-        if isclose(waited_s, factor * value_s):
-            return words + setting
+    if isclose(waited_s, value_s):
+        return setting
     return f"{_duration(waited_s)}, derived from {setting}"
 
 

@@ -2,13 +2,13 @@
 
 For example:
 
-    Latency stayed high after crash: p50 rose from 2.5 ms to 352 ms.
+    Latency stayed high after the faults: p50 rose from 2.5 ms to 352 ms.
 """
 
 from collections.abc import Iterator, Sequence
 from statistics import median
 
-from chaosctl.analysis.facts.phases import AFTER, BEFORE, FaultPeriod, Phases
+from chaosctl.analysis.facts.phases import AFTER, BEFORE
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.recording.calls import Call
 from chaosctl.recording.recording import Recording
@@ -53,39 +53,8 @@ def lasting_slowness(recording: Recording, *, is_disturbed: bool) -> Iterator[st
             end = value_text(_median_ns(last) / NS_PER_MS, "ms")
             usual = value_text(usual_ns / NS_PER_MS, "ms")
             where = f" at {node}" if node else ""
-            fault = _fault_before_rise(after, slow_ns, recording)
-            yield f"Latency{where} stayed high after {fault}: p50 rose from {usual} to {end}."
+            yield f"Latency{where} stayed high after the faults: p50 rose from {usual} to {end}."
             return
-
-
-def _fault_before_rise(after: Sequence[Call], slow_ns: float, recording: Recording) -> str:
-    """Return the name of the fault after which the answers became slow for good.
-
-    `after` has the calls that were due after a fault had ended. We go backwards from the last fault, and look at the
-    calls between each fault and the next. While those calls were already slow, the blame moves to the earlier fault.
-    Here it moves from the crash to the partition, and stops there:
-
-        pause, fast answers, partition, slow answers, crash, slow answers
-    """
-    faults = Phases.of(recording).faults
-    culprit = faults[-1]
-    for position, (fault, answers) in enumerate(_answers_after_each(faults, after)):
-        # The last answers need no test, because the caller has found that the run ends slow.
-        if position > 0 and _median_ns(answers) < slow_ns:
-            break
-        culprit = fault
-    return culprit.row.name
-
-
-def _answers_after_each(
-    faults: Sequence[FaultPeriod], answers: Sequence[Call]
-) -> Iterator[tuple[FaultPeriod, Sequence[Call]]]:
-    """Yield the faults from the last to the first, each with the answers until the next. Skip a fault without any."""
-    for fault in reversed(faults):
-        first = next((index for index, call in enumerate(answers) if call.due_ns >= fault.start_ns), None)
-        if first is not None:
-            yield fault, answers[first:]
-            answers = answers[:first]
 
 
 def _median_ns(calls: Sequence[Call]) -> float:

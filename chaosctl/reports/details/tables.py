@@ -21,8 +21,6 @@ import msgspec
 from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.analysis.metrics import METRICS
 from chaosctl.analysis.metrics.demand import Result, demand_of
-from chaosctl.recording.event_types.runner import LimitReached, Problem
-from chaosctl.recording.events import events_of
 from chaosctl.recording.files.measurements import MeasuredMetric, MeasuredValue, RunMetrics
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import ThresholdResult
@@ -78,7 +76,7 @@ class MetricTable(NamedTuple):
 
 
 def about_lines(run: StoredRun) -> list[str]:
-    """Return the description of the experiment, and what identifies this run of it."""
+    """Return the description of the experiment, what identifies this run of it, and what its recording lacks."""
     info, metadata = run.recording.info, run.metadata
     settings = [f"seed {metadata.get('seed', '?')}"]
     if info.load.has_clients:
@@ -91,7 +89,7 @@ def about_lines(run: StoredRun) -> list[str]:
         settings.append(f"faults through {mechanism}")
     # A counterexample of `verify` has not the faults of its file, and no seed reproduces it.
     texts = [] if info.setup.is_counterexample else [first_paragraph(run.experiment.description), ", ".join(settings)]
-    return [printable(text) for text in texts if text]
+    return [printable(text) for text in [*texts, *run.recording.notes] if text]
 
 
 # Checks and thresholds.
@@ -224,46 +222,6 @@ def _row_name(metric: str, part: _Slice) -> str:
         words.append(f"fault {part.fault}")
     labels = [slice_label(word) for word in words if word]
     return printable(", ".join([metric, *labels]))
-
-
-# Problems.
-
-
-def problem_lines(run: StoredRun) -> list[str]:
-    """List irregularities: an incomplete recording, faults without effect, and misbehaving nodes."""
-    lines = []
-    if run.verdict:  # Without a verdict, the report already gives these notes as the reasons for its absence.
-        lines += [printable(note) for note in run.recording.notes]
-    for fault in run.recording.faults:
-        if fault.phase == "never":
-            lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
-        elif fault.phase == "healed" and not fault.touched and not run.recording.info.setup.waits_for_recovery:
-            # A stepwise run has its own list of faults that were not tried.
-            lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
-    by_node = run.metadata.get("problems") or {}
-    if isinstance(by_node, dict):
-        lines += [printable(f"{node}: {_problem_counts(counts)}") for node, counts in by_node.items()]
-    return lines + [printable(text) for text in _first_of_each_problem(run)]
-
-
-def _problem_counts(counts: object) -> str:
-    """Format a node's problems from run.json, which is untrusted and may have any shape."""
-    if not isinstance(counts, dict):
-        return str(counts)
-    labels = {"died": "exited unexpectedly", "start-timeout": "not ready in time"}
-    return ", ".join(f"{labels.get(kind, kind)} {count}x" for kind, count in counts.items())
-
-
-def _first_of_each_problem(run: StoredRun) -> list[str]:
-    """Return, for each node and problem, when it was first seen, with the reason and the line."""
-    first_occurrences: dict[tuple[str, str], str] = {}
-    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict already tells of a reached limit.
-    for problem in events_of(run.recording, *kinds):
-        if details := [detail for detail in (problem.why, problem.line) if detail]:
-            text = ": ".join([problem.name, *details])
-            line = f"{problem.node} at {time_text(problem.time)}: {text}"
-            first_occurrences.setdefault((problem.node, problem.name), line)
-    return list(first_occurrences.values())
 
 
 # Looking up metrics. A run that did not finish has none, and a report must still be possible.

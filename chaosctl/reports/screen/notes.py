@@ -52,7 +52,7 @@ def notes_of(run: StoredRun) -> list[Note]:
     """Return all notes, the most important first."""
     recording, verdict = run.recording, run.verdict
     if verdict is None:
-        return _labelled(DETAIL, recording.notes) + _labelled("Trouble", node_problems(run))
+        return _labelled("Trouble", node_problems(run))
     notes = [
         *why_notes(run),
         *_notes_on_verdict(run, verdict),
@@ -156,7 +156,9 @@ def _further_causes(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
 def _details(run: StoredRun, verdict: VerdictDocument) -> Iterator[str]:
     recording = run.recording
     load = recording.info.load
-    yield from recording.notes
+    for row in recording.faults:
+        if row.phase == "never" and row.why not in " ".join(verdict.reasons):
+            yield f'Fault "{row.name}" did not start: {row.why}.'
     yield verdict.disturbance
     yield from node_problems(run)
     if load.default_rate and not load.is_rate_lowered:

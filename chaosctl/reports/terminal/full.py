@@ -71,7 +71,6 @@ def print_details(run: StoredRun, console: Console, *, show_all: bool = False) -
         parts.comparison_block(run, symbols, width),
         [parts.paragraph_of(line, width) for line in quoted_lines(run)],
         *_checks(run, symbols, width, show_all=show_all),
-        _problems(run, width),
     ]
     if not is_about_incident:
         sections += [_metrics(run, symbols, console.width, show_all=show_all), *_failed_requests(run, width)]
@@ -139,11 +138,6 @@ def _evidence(explanation: Explanation, width: int) -> Section:
     if explanation.next_command:  # It stays outside the table, which would wrap it.
         lines.append(parts.unwrapped_line(f"  {explanation.next_command}"))
     return list(lines)
-
-
-def _problems(run: StoredRun, width: int) -> Section:
-    paragraphs = [parts.paragraph_of(line, width) for line in tables.problem_lines(run)]
-    return [parts.title("problems"), *paragraphs] if paragraphs else []
 
 
 def _metrics(run: StoredRun, symbols: Symbols, width: int, *, show_all: bool) -> Section:

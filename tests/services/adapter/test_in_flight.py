@@ -66,4 +66,5 @@ def test_a_request_is_finished_by_any_response_but_a_new_server_error(
                 accepted.sendall(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % status)
         thread.join()
     assert reports[0]["count"] == 1
-    assert len(reports[1:]) == is_finished
+    assert [report["type"] for report in reports].count("request_finished") == is_finished
+    assert ({"type": "request_dropped", "status": after} in reports) == bool(after and not is_finished)
