@@ -79,12 +79,7 @@ def _drain(recording: Recording, stop: StopRequested) -> Drain:
     signals = [event for event in events_of(recording, RequestsInFlight) if is_of_stop(event)]
     responses = [event for event in events_of(recording, RequestFinished) if is_of_stop(event)]
     dropped_count = sum(signal.count for signal in signals) - len(responses)
-    signal_ns = signals[0].time if signals else stop.time
-    failed = []
-    for call in calls_of(recording):
-        was_open = stop.node in call.nodes and call.sent_ns <= signal_ns and stop.time <= call.ended_ns
-        if was_open and not call.has_result:
-            failed.append(call)
+    failed = _failed_calls(recording, stop, signals[0].time) if signals else []
     return Drain(
         stop.node,
         stop.time,
@@ -95,3 +90,13 @@ def _drain(recording: Recording, stop: StopRequested) -> Drain:
         retried_count=max(0, dropped_count - len(failed)),
         has_dropped_probes=any(call.invoked.probe for call in failed),
     )
+
+
+def _failed_calls(recording: Recording, stop: StopRequested, signal_ns: int) -> list[Call]:
+    """Return the calls that were open at a node when it got SIGTERM, and that no retry has saved."""
+    failed = []
+    for call in calls_of(recording):
+        was_open = stop.node in call.nodes and call.sent_ns <= signal_ns and stop.time <= call.ended_ns
+        if was_open and not call.has_result:
+            failed.append(call)
+    return failed

@@ -125,21 +125,8 @@ def circumstances(recording: Recording, tried_elsewhere: Collection[str] = ()) -
     yield from (f"Not tried: {text}." for text in _by_reason(untried))
     yield from _damage_notes(recording)
     yield from (event.why for event in events_of(recording, CallRefused, OutsideTraffic, UnreadTraffic))
-    for wait in events_of(recording, FailoverAwaited):
-        extended = f"chaosctl extended {wait.fault} to {wait.length_ns / NS_PER_S:.1f} s"
-        if wait.has_served:
-            yield f"{extended}, until requests through the other nodes succeeded."
-        else:
-            yield (
-                f"{extended}, but requests through the other nodes still failed. If a failover takes longer, raise "
-                'recovery_timeout. If there is none, promise = "no-failover" saves this wait.'
-            )
-    drains = drains_of(recording)
-    if finished_ns := [after_ns for drain in drains for after_ns in drain.finished_after_ns]:
-        longest = value_text(max(finished_ns) / NS_PER_MS, "ms")
-        yield f"{count_text(len(finished_ns), 'open request')} finished after SIGTERM, the last one after {longest}."
-    if refused_count := sum(refused_connection_count(recording, drain) for drain in drains):
-        yield f"After SIGTERM, nodes refused {count_text(refused_count, 'new connection')}."
+    yield from _extended_faults(recording)
+    yield from _drain_notes(recording)
     if missed := missed_step(recording):
         yield f"To block a transaction with {missed.fault}, {missed.advice}."
     yield from _advice_for_paxos(recording)
@@ -179,6 +166,27 @@ def _missing_kinds(recording: Recording) -> list[str]:
 def _has_failed_over(recording: Recording) -> bool:
     since_ns = Phases.of(recording).faults_start_ns
     return since_ns is not None and any(term.start_ns >= since_ns for term in successor_terms(recording))
+
+
+def _extended_faults(recording: Recording) -> Iterator[str]:
+    for wait in events_of(recording, FailoverAwaited):
+        extended = f"chaosctl extended {wait.fault} to {wait.length_ns / NS_PER_S:.1f} s"
+        if wait.has_served:
+            yield f"{extended}, until requests through the other nodes succeeded."
+        else:
+            yield (
+                f"{extended}, but requests through the other nodes still failed. If a failover takes longer, raise "
+                'recovery_timeout. If there is none, promise = "no-failover" saves this wait.'
+            )
+
+
+def _drain_notes(recording: Recording) -> Iterator[str]:
+    drains = drains_of(recording)
+    if finished_ns := [after_ns for drain in drains for after_ns in drain.finished_after_ns]:
+        longest = value_text(max(finished_ns) / NS_PER_MS, "ms")
+        yield f"{count_text(len(finished_ns), 'open request')} finished after SIGTERM, the last one after {longest}."
+    if refused_count := sum(refused_connection_count(recording, drain) for drain in drains):
+        yield f"After SIGTERM, nodes refused {count_text(refused_count, 'new connection')}."
 
 
 def _untested_draining(recording: Recording) -> Iterator[str]:
