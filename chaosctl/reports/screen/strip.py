@@ -26,6 +26,7 @@ from chaosctl.reports.timeline.shown_outages import listed_outages
 from chaosctl.support.text import printable
 
 MAX_FAULT_ROWS = 3
+RECOVERY_CELLS = 6
 MAX_NODES_IN_LABEL = 4
 
 MIN_REQUESTS_PER_WINDOW = 2
@@ -45,14 +46,14 @@ def strip_of(run: StoredRun) -> Strip | None:
 def end_of_strip_ns(recording: Recording) -> int:
     """Return the end of `duration`, which is what "whole run" covers, unless a fault or an outage lasted until then.
 
-    In that case the strip includes the grace period, to show whether the system has recovered.
+    In that case the strip goes on for a few cells of the grace period, to show whether the system has recovered.
     """
     demand = demand_of(recording)
     ends_ns = [fault.end_ns for fault in demand.phases.faults]
     ends_ns += [listed.outage.end_ns for listed in listed_outages(recording)]
-    if max(ends_ns, default=0) < demand.phases.duration_ns:
-        return demand.phases.duration_ns
-    return max([demand.end_ns, *ends_ns])
+    last_ns = max(ends_ns, default=0)
+    recovered_ns = min(last_ns + last_ns * RECOVERY_CELLS // STRIP_CELLS, demand.end_ns)
+    return max(demand.phases.duration_ns, last_ns, recovered_ns)
 
 
 def fault_rows(recording: Recording, end_ns: int) -> list[StripRow]:
