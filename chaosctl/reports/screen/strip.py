@@ -84,7 +84,9 @@ def _kind_and_target(fault: FaultPeriod) -> str:
 
 
 def _kind(fault: FaultPeriod) -> str:
-    return fault.row.fault.stop_kind if isinstance(fault.row.fault, Crash) else fault.row.kind
+    if not isinstance(fault.row.fault, Crash):
+        return fault.row.kind
+    return "SIGTERM" if fault.row.fault.is_graceful_shutdown() else fault.row.fault.stop_kind
 
 
 def request_rows(recording: Recording, end_ns: int) -> Iterator[StripRow]:
@@ -123,7 +125,7 @@ def damage_rows(run: StoredRun, end_ns: int) -> Iterator[StripRow]:
     """Yield when the gravest damage happened, if the run shows that."""
     for anomaly in found_anomalies(run)[:1]:
         if anomaly.damage and (times_ns := [time for time in anomaly.damage.times_ns if time < end_ns]):
-            label = anomaly.counted_as or "damage"
+            label = anomaly.counted_as or anomaly.check
             yield StripRow("damage", printable(label), _marks(((time, time) for time in times_ns), end_ns))
 
 

@@ -24,7 +24,7 @@ def positions(cells, value):
 
 
 def test_a_fault_lines_up_with_its_outage(store):
-    run = store(steady_run(range(2500, 5000)).fault(2500, 5000, "pause", targets=["n1"]), PASS)
+    run = store(steady_run(range(2000, 4000)).fault(2000, 4000, "pause", targets=["n1"]), PASS)
     [fault], [requests] = strip_rows(run, "fault").values(), strip_rows(run, "requests").values()
     assert positions(fault, 1) == positions(requests, 0) == list(range(STRIP_CELLS // 4, STRIP_CELLS // 2))
 
