@@ -36,5 +36,5 @@ def _explore(what: str, file: Path, goal_s: float, *options: str) -> Row:
         elapsed_s = time.monotonic() - start_s
     if result.returncode:
         return Row(what, math.inf, "s", at_most=goal_s, note=f"no pass: exit code {result.returncode}")
-    covered = next(note for note in json.loads(result.stdout)["notes"] if note.startswith("Crashed at"))
+    covered = next(note for note in json.loads(result.stdout)["coverage"] if note.startswith("Crashed at"))
     return Row(what, elapsed_s, "s", at_most=goal_s, note=covered.partition(", just")[0])

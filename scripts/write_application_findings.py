@@ -102,12 +102,19 @@ def _run(name: str, finding: Finding, packages: list[str]) -> tuple[str, list[st
         return "error", []
     report: dict[str, Any] = json.loads(result.stdout)
     if "groups" in report:  # The search of a service.
-        whys = [" ".join([group["why"], *group["details"]]) for group in report["groups"]]
-        whys = [re.sub(r" The last file system calls.*", "", why) for why in whys]
-        report |= {"verdict": {0: "pass", 1: "fail"}.get(report["exit_code"], "unknown"), "why": " ".join(whys)}
+        why = report["answer"]
+        if any(finding.shows in _whole_report(group["run"]) for group in report["groups"]):
+            why += f" The report shows `{finding.shows}`."
+        report |= {"verdict": {0: "pass", 1: "fail"}.get(report["exit_code"], "unknown"), "why": why}
     print(f"{report['verdict']}: {report['why']}", file=sys.stderr)
     details = [sentence for each in report.get("findings", ()) for sentence in _sentences(each)]
     return report["verdict"], [*details, report["why"]]
+
+
+def _whole_report(run: str) -> str:
+    """Return the report of a run without its line breaks."""
+    command = [sys.executable, "-m", "chaosctl", "report", "--all", run]
+    return " ".join(subprocess.check_output(command, cwd=ROOT, text=True).split())
 
 
 def _sentences(finding: dict[str, Any]) -> list[str]:

@@ -85,8 +85,8 @@ def edn_history(*calls):
 def test_nonlinearizable_history_fails_with_evidence(check):
     code, output = check(STALE_READ)
     assert code == FAIL
-    assert output.startswith("FAIL    linearizable: process 1 read null, but 1 was already written.")
-    assert "process 0    write 1                  leaves 1" in output
+    assert "process 1 read null, but 1 was already written" in output.splitlines()[1]
+    assert "process 0 write 1 1" in " ".join(output.split())
 
 
 @pytest.mark.thorough
@@ -123,7 +123,7 @@ def test_register_can_have_an_initial_value(check):
     read = "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value 0}\n"
     code, output = check(read)
     assert code == FAIL
-    assert "If it existed before the test, use --initial." in output
+    assert "If it existed before the test, use --initial." in " ".join(output.split())
     assert check(read, "--initial", "0").code == PASS
 
 
@@ -139,7 +139,7 @@ def test_only_reads_of_collections_need_a_model(check, values, model):
 
 def test_history_without_ok_is_unknown(check):
     code, output = check(edn_history(("write", 1, "info"), ("read", "nil", "info")))
-    assert (code, output.split()[0]) == (UNKNOWN, "UNKNOWN")
+    assert (code, output.split()[1]) == (UNKNOWN, "UNKNOWN")
 
 
 def test_svg_shows_the_counterexample(check, tmp_path):
@@ -334,7 +334,7 @@ def test_long_fork_is_detected(check, rows, code):
 
 
 def test_register_transactions_default_to_strict_serializability(check):
-    assert "FAIL    strict-serializable" in check(json_history(*TWO_WRITES, read_both(0, x=1, y=None))).output
+    assert "✗ strict-serializable" in check(json_history(*TWO_WRITES, read_both(0, x=1, y=None))).output
     assert check(json_history(*TWO_WRITES, read_both(0, x=1, y=1))).code == PASS
 
 
@@ -362,12 +362,13 @@ def test_appends_extend_a_preexisting_list(check, level):
 def test_set_check_takes_over_if_linearizable_gives_up(check, monkeypatch):
     monkeypatch.setattr("chaosctl.analysis.checks.linearizability.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
     code, output = check(json_history("0 add 1", "0 add 2", "1 read null = [1]"))
-    assert (code, output.split()[0]) == (FAIL, "UNKNOWN")
-    assert "FAIL    set-full: 1 of 2 elements" in output
+    assert code == FAIL
+    assert all(text in output for text in ("? linearizable", "✗ set-full", "1 of 2 elements"))
 
 
 def test_assumptions_are_reported(check):
     output = check(json_history("0 write [1,2]", "0 read [1,null] = [1,2]")).output
+    output = " ".join(output.split())
     assert "Assumed: the model is register (change with --model);" in output
     assert "each value is [key, value] (change with --no-keyed)." in output
 
@@ -388,7 +389,7 @@ def test_transactions_assume_that_unwritten_values_existed(check):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
     code, output = check(json_history(write, '1 txn [["r","x",null]] = [["r","x",6]]'))
     assert code == PASS
-    assert "values that no client wrote existed at the start: x = 5 (change with --initial)" in output
+    assert "values that no client wrote existed at the start: x = 5 (change with --initial)" in " ".join(output.split())
 
 
 def test_history_options_are_rejected_for_runs(tmp_path):
@@ -406,15 +407,15 @@ WRITE_SKEW = """; two transactions that each miss what the other appends
 
 def test_list_append_uses_the_requested_isolation(check):
     code, output = check(WRITE_SKEW, "--model", "list-append", "--check", "snapshot-isolation")
-    assert (code, output.split()[:2]) == (PASS, ["PASS", "snapshot-isolation:"])
+    assert (code, "✓ snapshot-isolation" in output) == (PASS, True)
     code, output = check(WRITE_SKEW, "--check", "serializable")
     assert code == FAIL
-    assert output.startswith("FAIL    serializable: G2-item: write skew")
+    assert all(text in output for text in ("✗ serializable", "G2-item: write skew"))
     assert "T1 < T2 (rw): T1 read key 2 as [], without the 1 that T2 appended" in output
 
 
 def test_list_append_defaults_to_the_strongest_isolation(check):
-    assert check(WRITE_SKEW).output.startswith("FAIL    strict-serializable: G2-item")
+    assert "✗ strict-serializable" in check(WRITE_SKEW).output
 
 
 def test_cycle_appears_in_svg_and_json(check, tmp_path):
@@ -455,7 +456,7 @@ def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
     )
     bad.write_text("{:type :invoke\n")
     result = CliRunner().invoke(app, ["check", str(bad), str(good)])
-    assert "PASS    kafka" in result.stdout
+    assert "✓ kafka" in result.stdout
     assert isinstance(result.exception, BadInput)
     assert str(result.exception).startswith(f"{bad}:1:1: not EDN")
 

@@ -66,10 +66,6 @@ def test_output_starts_with_the_verdict(tmp_path):
     lines = result.stdout.splitlines()
     assert result.returncode == 0
     assert "PASS  paxos-lossy" in lines[0]
-    assert (
-        lines[1].strip()
-        == "0 of 3 seeds failed. With these faults, fewer than 63 % of all seeds fail (95 % confidence)."
-    )
     assert result.stderr == ""
 
 

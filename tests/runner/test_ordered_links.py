@@ -4,6 +4,7 @@ In `PATTERN`, n1 sends the numbers 0, 1, 2 and so on to n2, three at a time and 
 if n2 handles a number after a higher one.
 """
 
+import json
 from pathlib import Path
 
 import pytest
@@ -148,15 +149,15 @@ def test_real_processes_keep_the_order_only_if_asked(on_processes):
 @pytest.mark.thorough
 def test_swarm_keeps_the_order_that_a_pattern_declares_and_says_so():
     def swarm():
-        return CliRunner().invoke(app, ["explore", "--seeds", "4", "--workers", "1", "counter.toml"])
+        return CliRunner().invoke(app, ["explore", "--seeds", "4", "--workers", "1", "--json", "counter.toml"])
 
     unordered = swarm()
     declare_order()
     ordered = swarm()
 
     assert (unordered.exit_code, ordered.exit_code) == (1, 0), ordered.output
-    assert "Reordering was not tried" in ordered.output
-    assert "Reordering was not tried" not in unordered.output
+    assert "reordering" in json.loads(ordered.stdout)["untried"]
+    assert "reordering" not in json.loads(unordered.stdout)["untried"]
 
 
 def test_links_stay_ordered_when_shrinking_replaces_the_jitter():

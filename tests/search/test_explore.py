@@ -67,10 +67,10 @@ def explore(arguments):
 @pytest.mark.thorough
 def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers):
     workers.verdict_of = lambda _job: "pass"
-    result = chaosctl(f"explore {UNDER_LOAD} --seeds 3")
-    assert result.exit_code == 0
-    assert "Tried: 1 with no fault, 3 with a single fault, 3 with random faults." in result.stdout
-    assert f"Not tried: {len(single_faults(plan_of(workers.jobs[0]))) - 3:,} more single faults" in result.stdout
+    document = explore(f"{UNDER_LOAD} --seeds 3")
+    assert document["exit_code"] == 0
+    assert document["runs"] == {"no fault": 1, "a single fault": 3, "random faults": 3}
+    assert document["untried_single_faults"] == len(single_faults(plan_of(workers.jobs[0]))) - 3
 
 
 @pytest.mark.thorough
@@ -90,7 +90,7 @@ def test_an_interrupted_exploration_does_not_pass_and_is_resumed(workers):
 
     workers.verdict_of = interrupt_the_second_seed
     result = chaosctl(f"explore {UNDER_LOAD} --seeds 3")
-    assert (result.exit_code, "PASS" in result.stdout) == (130, False)
+    assert (result.exit_code, result.stdout[0]) == (130, "!")
     workers.verdict_of = lambda _job: "pass"
     assert explore(f"{UNDER_LOAD} --seeds 3")["earlier"] == 5
     assert len(workers.jobs) == len(set(workers.jobs)) == 7
@@ -199,14 +199,16 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
 
 
 @pytest.mark.thorough
-def test_it_finds_a_bug_of_a_manual_failover_and_ends_with_the_report_of_a_small_run():
+def test_it_finds_a_bug_of_a_manual_failover_and_tells_only_a_small_run():
     Path("pair.toml").write_text('system = { pattern = "primary-backup", broken = "ack-before-replication" }')
     result = chaosctl("explore pair.toml --seeds 1 --limit 1")
 
     assert result.exit_code == 1
-    original, small = sorted(Path("results/pair").glob("2*"))
-    assert f"chaosctl report {original}" in result.stdout
-    assert result.stdout.endswith(chaosctl(f"report {small}").stdout)
+    _original, small = sorted(Path("results/pair").glob("2*"))
+    report = chaosctl("report pair").stdout
+    assert report.splitlines()[:2] == result.stdout.splitlines()[:2]
+    assert result.stdout.splitlines()[1] == chaosctl(f"report {small}").stdout.splitlines()[1]
+    assert str(small) in report
     assert (small / "controls.json").exists()
     [file] = Path("results/pair/shrink").iterdir()
     assert [fault.kind for fault in load_file(file, catalogue()).faults] == ["partition", "operator"]
@@ -217,7 +219,7 @@ def test_a_pass_says_that_no_manual_failover_was_tried(workers):
     workers.verdict_of = lambda _job: "pass"
     script = 'workload.script = [{ at = "100ms", node = "n1", f = "write", value = [0, 1] }]'
     Path("pair.toml").write_text(f'system.pattern = "primary-backup"\nduration = "200ms"\n{script}')
-    assert 'Not tried: a manual failover, because no run sent "promote".' in explore("pair.toml --seeds 1")["notes"]
+    assert any("promote" in each for each in explore("pair.toml --seeds 1")["untried"])
 
 
 @pytest.mark.rows(ci=1)

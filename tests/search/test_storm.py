@@ -1,5 +1,6 @@
 """`explore` brings its own faults, stays within a pattern's claim, and says what it has tried."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -67,16 +68,11 @@ def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
 @pytest.mark.thorough
 def test_pass_names_what_never_occurred_and_gives_no_failure_rate():
     echo_file()
-    result = CliRunner().invoke(app, "explore --seeds 5 --workers 1 parrot.toml")
-    lines = [line.strip() for line in result.stdout.splitlines()]
-    assert result.exit_code == 0
-    assert [line for line in lines if "never occurred" in line] == [
-        "Messages that never occurred: alarm",
-        "Events that never occurred: alarmed",
-        "Points that never occurred: parrot.rarely",
-    ]
-    assert "crash-all" in result.stdout
-    assert "%" not in result.stdout
+    document = json.loads(CliRunner().invoke(app, "explore --seeds 5 --workers 1 --json parrot.toml").stdout)
+    assert document["exit_code"] == 0
+    assert document["never_occurred"] == {"messages": ["alarm"], "events": ["alarmed"], "points": ["parrot.rarely"]}
+    assert "crash-all" in document["untried"]
+    assert document["rate_below"] is None
 
 
 @pytest.mark.thorough

@@ -12,28 +12,13 @@ from chaosctl.experiment.load import load
 from chaosctl.reports.searches.sweep_screen import sweep_screen
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.pool.local import JobFailure
-from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult, run_seed
+from chaosctl.search.seed_job import RUN_ERROR_VERDICT, SeedResult
 from chaosctl.search.sweep import Sweep, SweepOptions
 from chaosctl.search.sweep.document import as_document
 from chaosctl.search.sweep.runner import keep_failures, sweep
 from chaosctl.support.errors import ExitCode, RunError
 from tests.conftest import text_of
-
-
-class InlinePool:
-    """Runs jobs in this process, or returns preset results. `seeds_run` records their seeds."""
-
-    def __init__(self, result_for=None, *, interrupted_after=None):
-        self.result_for = result_for
-        self.interrupted_after = interrupted_after
-        self.seeds_run = []
-
-    def run(self, jobs, _seconds=None):
-        for job in jobs:
-            if len(self.seeds_run) == self.interrupted_after:
-                raise KeyboardInterrupt
-            self.seeds_run.append(job.seed)
-            yield job, self.result_for(job.seed) if self.result_for else run_seed(job)
+from tests.search.inline_pool import InlinePool
 
 
 @pytest.fixture

@@ -67,15 +67,14 @@ def test_a_sweep_shows_the_worst_seed_of_a_threshold_whether_it_passes_or_fails(
         assert schema_errors("sweep", document) == []
         [threshold] = document["thresholds"]
         assert (threshold["seed"], threshold["worst"]["value"]) == (values.index(worst), worst)
-        text = f"with seed {values.index(worst)}, the worst. Met by {met_count} of 3 seeds."
-        assert text in chaosctl("sweep e.toml --seeds 3").stdout
+        assert threshold["passed"] == met_count
 
 
 def test_a_threshold_that_no_seed_has_measured_gets_no_tick():
     write(NO_EFFECT, "availability > 1% during faults")
     result = chaosctl("sweep e.toml --seeds 1")
     assert result.exit_code == 4
-    assert "? availability (faults) above 1 %: not measured. Met by 0 of 1 seed, unknown in 1." in result.stdout
+    assert "? availability > 1% during faults" in result.stdout
 
 
 def junit_results():
@@ -93,10 +92,10 @@ def test_junit_has_the_verdict_and_the_thresholds_of_each_file_although_they_sha
     assert chaosctl("sweep a.toml e.toml --seeds 2 --junit junit.xml").exit_code == 1
     assert junit_results() == {
         ("a.toml", "verdict"): "failure",
-        ("a.toml", "downtime below 0.05 s"): "failure",
-        ("a.toml", "downtime below 1 s"): "system-out",
+        ("a.toml", "downtime < 50ms"): "failure",
+        ("a.toml", "downtime < 1s"): "system-out",
         ("e.toml", "verdict"): "system-out",
-        ("e.toml", "downtime below 1 s"): "system-out",
+        ("e.toml", "downtime < 1s"): "system-out",
     }
 
 
@@ -142,9 +141,8 @@ def test_explore_applies_or_lists_each_threshold(threshold, is_tried):
     write(OUTAGE, threshold)
     result = chaosctl("explore e.toml --seeds 1 --set workload.rate=10")
     assert result.exit_code == 0
-    heading = "Thresholds that were applied" if is_tried else "Not tried: thresholds"
-    [line] = [line for line in result.stdout.splitlines() if threshold.split()[0] in line]
-    assert line.strip().startswith(heading)
+    [line] = [line for line in result.stdout.splitlines() if threshold in line]
+    assert line.startswith("✓") == is_tried
 
 
 @pytest.mark.thorough
@@ -154,3 +152,20 @@ def test_a_loss_that_the_file_accepts_does_not_fail_explore():
     assert failure["violates"] == "durability"
     write(CONFLICT, "lost-writes <= 1")
     assert json_of("explore e.toml --seeds 1")["exit_code"] == 0
+
+
+# report.
+
+
+@pytest.mark.thorough
+def test_report_shows_a_sweep_until_a_run_comes_after_it_and_hides_no_failure():
+    write(OUTAGE, "downtime < 1s")
+    failure = "run --simulate e.toml --seed 1 --set 'expect.thresholds=[\"downtime < 1ms\"]'"
+    assert chaosctl(failure).exit_code == 1
+    sweep = chaosctl("sweep e.toml --seeds 2").stdout
+    report = chaosctl("report e").stdout
+    assert report.startswith(sweep)
+    assert "not as expected" in report
+
+    run = chaosctl(failure).stdout
+    assert chaosctl("report e").stdout.splitlines()[:2] == run.splitlines()[:2]

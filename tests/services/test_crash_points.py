@@ -53,7 +53,11 @@ def settings(*faults, wait_for_recovery=True):
 def chaosctl(command, file, *overrides):
     options = ["--all"] if command == "run" else []
     result = CliRunner().invoke(app, [command, str(file), *options, *(f"--set={each}" for each in overrides)])
-    return result.exit_code, " ".join(result.stdout.split())
+    output = result.stdout
+    if command == "explore":
+        [document] = Path("results").glob("*/explore/explore.json")
+        output += CliRunner().invoke(app, ["report", "--all", str(document.parent.parent)]).stdout
+    return result.exit_code, " ".join(output.replace("\\\n", "").split())
 
 
 def store_with(old, new):
@@ -241,7 +245,7 @@ def test_explore_finds_a_bug_in_the_recovery_and_its_file_fails_again():
     exit_code, screen = chaosctl("explore", file)
     assert exit_code == 1
     assert '"truncate log" in its recovery' in screen
-    assert chaosctl("run", screen.partition("repeat chaosctl run ")[2].split()[0])[0] == 1
+    assert chaosctl("run", screen.partition("Repeat chaosctl run ")[2].split()[0])[0] == 1
 
 
 @needs_filter

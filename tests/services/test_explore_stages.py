@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 from copy import copy
 from pathlib import Path
@@ -88,7 +89,7 @@ def test_a_failure_ends_the_series_and_its_saved_steps_fail_again(monkeypatch):
     assert result.exit_code == 1, result.output
     assert "mutual-exclusion" in result.stdout
 
-    (command,) = (line.split(" chaosctl ")[1] for line in result.stdout.splitlines() if "repeat chaosctl" in line)
+    command = re.search(r"Repeat +chaosctl (.*)", result.stdout.replace("\\\n", ""))[1]
     file = Path(command.split()[-1])
     saved, whole = (load_file(each, catalogue()) for each in (file, file.with_name("experiment.toml")))
     assert saved.faults in (whole.faults[:2], whole.faults[:3]), "a second owner may come only in the next step"
@@ -160,11 +161,10 @@ def run_for(real_run, monkeypatch):
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_without_options_only_the_default_plan_runs_whatever_faults_the_file_has(run_for):
-    result, runs = run_for("")
+    result, runs = run_for("--json")
     [plan] = runs.plans
     assert {"crash", "pause"} <= {fault.kind for fault in plan.experiment.faults}
-    assert "Not tried: random fault schedules" in result.stdout
-    assert "Not tried: crash points (to trace the system calls of a program" in result.stdout
+    assert {"random faults", "crash points"} <= set(json.loads(result.stdout)["untried"])
 
 
 @pytest.mark.thorough
@@ -179,9 +179,9 @@ def test_the_crash_points_of_a_node_that_may_lose_data_check_only_its_progress(r
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_a_cluster_that_promises_no_durability_gets_no_crash_points(run_for):
-    result, runs = run_for("--set expect.promise=no-durability --set system.nodes=3", has_seccomp=True)
+    result, runs = run_for("--set expect.promise=no-durability --set system.nodes=3 --json", has_seccomp=True)
     assert len(runs.plans) == 1
-    assert "Not tried: crash points (the file says promise" in result.stdout
+    assert "crash points" in json.loads(result.stdout)["untried"]
 
 
 @pytest.mark.thorough
@@ -216,10 +216,10 @@ def test_an_unknown_run_is_repeated_once_before_it_decides(run_for, passes_befor
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for):
-    result, runs = run_for("--time 10m")
+    result, runs = run_for("--time 10m --json")
     assert result.exit_code == 0, result.output
     assert runs.now_s == 600 > 4 * RUN_S
-    assert "0 of 6 runs failed. Tried: 1 with the default plan, 5 with random faults." in result.stdout
+    assert json.loads(result.stdout)["runs"] == {"the default plan": 1, "random faults": 5}
     assert runs.kept() == ["run-1", "run-6"]
 
 
@@ -227,7 +227,7 @@ def test_runs_fill_the_time_and_only_the_first_and_the_newest_pass_stay(run_for)
 @pytest.mark.processes
 def test_no_later_pass_hides_the_run_that_explains_the_exit_code(run_for):
     result, runs = run_for("--seeds 3", "pass", "unknown", "unknown")
-    assert f"chaosctl report {runs.folders[2]}" in result.stdout
+    assert str(runs.folders[2]) in result.stdout
     assert runs.folders[2] in read_last_command(Path("results")).folders(Path("results"))
 
 
@@ -236,8 +236,8 @@ def test_no_later_pass_hides_the_run_that_explains_the_exit_code(run_for):
 def test_ctrl_c_keeps_what_was_measured(run_for):
     result, runs = run_for("--time 10m", "pass", "pass", "ctrl-c")
     assert result.exit_code == 130
-    assert "0 of 2 runs failed" in result.stdout
-    assert "PASS" not in result.stdout
+    assert result.stdout.startswith("! INTERRUPTED")
+    assert "2 runs" in result.stdout
     assert runs.kept() == ["run-1", "run-2"]
 
 

@@ -49,7 +49,7 @@ def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = Fa
         gate=[*sweep_screen.gate_of_runs(document), *_coverage_lines(document)],
         steps=sweep_screen.error_steps(document),
         notes=list(sweep_screen.notes_on_runs(document, show_all=show_all)),
-        commands=[*_longer_command(document), report_command(folder, "--all")],
+        commands=[*sweep_screen.worst_command(document), *_longer_command(document), report_command(folder, "--all")],
     )
     if run := found_run(document, folder):
         screen = _with_finding(screen, document, run, folder, show_all=show_all)

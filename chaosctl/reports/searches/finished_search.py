@@ -9,9 +9,8 @@ from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocum
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.screen.blocks import Screen
 from chaosctl.reports.searches.explore_screen import explore_screen, found_run
-from chaosctl.reports.searches.search_screen import kept_run
 from chaosctl.reports.searches.sweep_screen import sweep_screen
-from chaosctl.reports.searches.verify_screen import verify_screen
+from chaosctl.reports.searches.verify_screen import proving_run, verify_screen
 
 
 class FinishedSearch(NamedTuple):
@@ -35,12 +34,9 @@ class FinishedSearch(NamedTuple):
 
     def told_run(self) -> StoredRun | None:
         """Return the failed run that the screen tells in place of the search. A sweep has none."""
-        if "states" not in self.document:
-            return found_run(self.document, self.folder) if self.document["swarm"] else None
-        violation, swarm = self.document["counterexample"], self.document["swarm"]
-        if violation and (not swarm or violation["why"] == self.document["why"]):
-            return kept_run(self.folder, violation["run"])
-        return found_run(swarm, self.folder) if swarm else None
+        if "states" in self.document:
+            return proving_run(self.document, self.folder)
+        return found_run(self.document, self.folder) if self.document["swarm"] else None
 
     def kept_runs(self) -> list[Path]:
         """Return the folders of the runs that are worth a page, as far as they still exist."""

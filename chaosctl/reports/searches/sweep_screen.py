@@ -66,7 +66,7 @@ def sweep_screen(document: SweepDocument, folder: Path, *, show_all: bool = Fals
         table=_whole_table(document) if show_all else _table(document),
         steps=error_steps(document),
         notes=[*notes_on_runs(document, show_all=show_all), *_notes_on_seeds(document)],
-        commands=[*_worst_command(document), report_command(folder, "--all")],
+        commands=[*worst_command(document), report_command(folder, "--all")],
     )
 
 
@@ -105,7 +105,8 @@ def _only_missed_threshold(document: SweepDocument) -> SweptThreshold | None:
 
 def _example(group: SeedGroup) -> str:
     problem = first_clause(group["why"].partition("\n")[0])
-    return f"Seed {group['seeds'][0]}: {problem}."
+    run = f'With "{group["fault"]}"' if group["fault"] else f"Seed {group['seeds'][0]}"
+    return f"{run}: {problem}."
 
 
 def _passed_answer(document: SweepDocument) -> str:
@@ -236,6 +237,9 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[Note]:
         for group in of_label:
             which = group["fault"] or f"seed {listed([str(seed) for seed in group['seeds']])}"
             yield Note(label, printable(f"{which}: {group['why']} {group['run']}", limit=2000))
+    for threshold in document["thresholds"]:
+        if threshold["seed"] is not None:
+            yield Note("Worst", f"seed {threshold['seed']} for {threshold_line(document, threshold).name}")
     faults = ", ".join(f"{kind} {count:,}" for kind, count in document["faults"].items())
     yield Note("Faults", printable(f"These had an effect: {faults or 'none'}."))
     work = f"Seeds from {document['first_seed']} took {document['wall_s']:,.0f} s"
@@ -253,7 +257,7 @@ def _notes_on_seeds(document: SweepDocument) -> Iterator[Note]:
         yield Note("Untested", "The table [swarm] of the file needs `chaosctl explore`.")
 
 
-def _worst_command(document: SweepDocument) -> Iterator[Command]:
+def worst_command(document: SweepDocument) -> Iterator[Command]:
     """Yield the command for the seed that the answer tells, or else for the worst one."""
     group = next(iter(_errors(document) or document["groups"] or document["unknown"]), document["worst"])
     if group is None:
@@ -262,9 +266,9 @@ def _worst_command(document: SweepDocument) -> Iterator[Command]:
     seed: int | None = group["seeds"][0]
     if missed := _only_missed_threshold(document):
         label, seed = "Worst", missed["seed"]
-    if document["runtime"] == "simulation":
+    if document["runtime"] == "simulation" and not document["swarm"]:
         yield experiment_command(label, document, "run", "--simulate", "--seed", seed)
-    elif group["run"]:  # A seed does not repeat a run on processes.
+    elif group["run"]:  # A seed alone repeats neither a run on processes nor one of `explore`.
         yield Command(f"Seed {group['seeds'][0]}", printable(f"chaosctl report {shell_argument(group['run'])}"))
 
 

@@ -1,7 +1,7 @@
 """The screen of `chaosctl verify`: every step of a violation, or else how far the search has looked.
 
     ✓ PASS  commit  ·  two-phase-commit, 3 nodes, 5,120 states
-      No violation within these bounds. But they allow no conflicting writes.
+      No run within these bounds violates a check. But they allow no conflicting writes.
 
     ✓ 4 checks         atomic-commit, conservation and 2 more
       not checked      progress
@@ -20,6 +20,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from chaosctl.recording.files.search_documents import VerifyDocument, Violation
+from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen, Step, Table
 from chaosctl.reports.screen.of_run import screen_of
@@ -43,46 +44,55 @@ MAX_BOUNDS = 5
 def verify_screen(document: VerifyDocument, folder: Path, *, show_all: bool = False) -> Screen:
     """Return the screen of a verification. `show_all` adds its assumptions, and the seeds that did not pass."""
     headline = headline_of_search(document, "PASS", "FOUND A BUG")
-    swarm, violation = document["swarm"], document["counterexample"]
-    is_told_by_violation = violation is not None and violation["why"] == document["why"]
-    if swarm and document["verdict"] == Verdict.FAIL and not is_told_by_violation and found_run(swarm, folder):
+    swarm, run = document["swarm"], proving_run(document, folder)
+    if swarm and run and not run.recording.info.setup.is_counterexample:
         return replace(explore_screen(swarm, folder, show_all=show_all), headline=headline)
 
     sentences = re.split(r"(?<=\.) ", printable(document["why"], limit=1000), maxsplit=2)
-    notes = [Note("Note", rest) for rest in sentences[2:]]
+    answer, notes = " ".join(sentences[:2]), [Note("Note", rest) for rest in sentences[2:]]
+    if run:
+        answer, notes = screen_of(run).answer, []
     if document["is_memory_full"]:
         notes.append(Note("Stopped", "The search reached the limit of --memory."))
-    if table := document.get("table", ""):
-        notes.append(Note("Decide", "If these bounds are enough for you, add them to the file."))
-    screen = Screen(
-        headline=headline,
-        answer=" ".join(sentences[:2]),
-        gate=list(_gate(document)),
-        table=_bounds_table(document, show_all=show_all) if show_all or not table else None,
-        steps=[
-            *(Step("", escape_controls(line)) for line in table.splitlines()),
-            *(error_steps(swarm) if swarm else ()),
-        ],
-        notes=[*notes, *(_coverage_notes(document) if show_all else ())],
-        commands=[report_command(folder, "--all")],
-    )
-    return _with_violation(screen, violation, folder, is_proven=is_told_by_violation) if violation else screen
+    if show_all:
+        notes += _coverage_notes(document)
+    screen = Screen(headline=headline, answer=answer, notes=notes)
+    if violation := document["counterexample"]:
+        return _with_violation(screen, violation, Verdict(document["verdict"]), folder)
+    return _with_bounds(screen, document, folder, show_all=show_all)
 
 
-def _with_violation(screen: Screen, violation: Violation, folder: Path, *, is_proven: bool) -> Screen:
+def proving_run(document: VerifyDocument, folder: Path) -> StoredRun | None:
+    """Return the run that has decided the verdict "fail": the counterexample, or else a seed of the swarm."""
+    violation, swarm = document["counterexample"], document["swarm"]
+    if document["verdict"] != Verdict.FAIL:
+        return None
+    if violation and violation["why"] == document["why"]:
+        return kept_run(folder, violation["run"])
+    return found_run(swarm, folder) if swarm else None
+
+
+def _with_violation(screen: Screen, violation: Violation, verdict: Verdict, folder: Path) -> Screen:
+    gate = [GateLine(verdict, printable(name), "violated") for name in violation["violates"]]
     replay = Command("Repeat", printable(f"chaosctl replay {shell_argument(violation['run'])}"))
-    gate = [
-        GateLine(Verdict.FAIL if is_proven else Verdict.UNKNOWN, printable(name), "violated")
-        for name in violation["violates"]
-    ]
-    if is_proven and (run := kept_run(folder, violation["run"])):
-        why = Note("Why", printable(violation["why"], limit=1000))
-        screen = replace(
-            screen, answer=screen_of(run).answer, notes=[why, *(each for each in screen.notes if each.label != "Note")]
-        )
-    return replace(
-        screen, gate=gate, table=None, steps=list(violation_steps(violation)), commands=[replay, report_command(folder)]
-    )
+    notes = [Note("Why", printable(violation["why"], limit=1000)), *screen.notes]
+    steps = list(violation_steps(violation))
+    # The report of the search includes that of its run only if that run proves a bug.
+    more = report_command(folder if verdict is Verdict.FAIL else Path(violation["run"]))
+    return replace(screen, gate=gate, steps=steps, notes=notes, commands=[replay, more])
+
+
+def _with_bounds(screen: Screen, document: VerifyDocument, folder: Path, *, show_all: bool) -> Screen:
+    """Add what was checked, and the finished bounds: as TOML if they would give a pass, and otherwise as a table."""
+    table = _bounds_table(document, show_all=show_all)
+    steps = error_steps(document["swarm"]) if document["swarm"] else []
+    notes = list(screen.notes)
+    if toml := document.get("table"):
+        table = table if show_all else None
+        steps += [Step("", escape_controls(line)) for line in toml.splitlines()]
+        notes.insert(0, Note("Decide", "If these bounds are enough for you, add them to the file."))
+    commands = [report_command(folder, "--all")]
+    return replace(screen, gate=list(_gate(document)), table=table, steps=steps, notes=notes, commands=commands)
 
 
 def violation_steps(violation: Violation) -> Iterator[Step]:
@@ -109,6 +119,7 @@ def _gate(document: VerifyDocument) -> Iterator[GateLine]:
     undecided = document["undecided"]
     yield from labelled("only in part", [listed([name for name in undecided if name in document["compared"]])])
     yield from labelled("not checked", [listed([name for name in undecided if name not in document["compared"]])])
+    yield GateLine(None, "not varied", f"{len(document['held_fixed'])} things, which the whole report lists")
 
 
 def _bounds_table(document: VerifyDocument, *, show_all: bool) -> Table | None:

@@ -29,7 +29,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from tests.cli.commands import write
-from tests.search.test_sweep import InlinePool
+from tests.search.inline_pool import InlinePool
 
 HERE = Path(__file__).parent
 CASES = sorted(path.stem for path in HERE.glob("*.txt"))

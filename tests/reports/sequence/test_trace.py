@@ -46,7 +46,7 @@ def test_a_vote_for_a_stale_log_is_shown_with_that_log():
 @pytest.mark.thorough
 def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
     output = chaosctl(["shrink", str(EXPERIMENTS["tcc/accepts-late-try"])]).output
-    trace = " ".join(output[output.index("How it failed") : output.index("marks the evidence")].split())
+    trace = " ".join(output[output.index("chaosctl report") : output.index("marks the evidence")].split())
     assert trace.index(": cancel gid=") < trace.index("the handler resumes") < trace.rindex("completes Try")
     assert len({word for word in trace.split() if word.startswith("gid=")}) == 1
 

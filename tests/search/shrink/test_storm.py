@@ -78,14 +78,14 @@ def output_of(line):
 
 def diagram_of(file):
     output_of(f"run --simulate --seed 1 {file}")
-    return re.search(r"\nHow it failed(.*)\nChecks:", output_of("report storm"), re.DOTALL)[1]
+    return re.search(r"\nsequence\n(.*?)\n\n", output_of("report storm"), re.DOTALL)[1]
 
 
 @pytest.mark.thorough
 def test_each_fault_that_is_left_is_shown():
     output = output_of("shrink storm.toml --seed 1")
-    assert "Shrunk to 6 faults and " in output
-    assert output.partition("How it failed")[2].count(" crash") >= 6
+    assert "6 faults and " in output
+    assert output.partition("chaosctl report storm")[2].count(" crash") >= 6
     assert diagram_of(Path("results/storm/shrink/seed-1.toml")).count(" crash") == 6
 
 
