@@ -54,6 +54,8 @@ class Forecast(msgspec.Struct):
     verdict: str
     answer: str
     """What would have happened to the data and to the clients."""
+    violation: str
+    """Why the verdict would be "fail", in a few words of that answer. It is empty for any other verdict."""
     final_tables: TablesByName
     """The data of the nodes after the faults have healed. It is empty unless the verdict is "fail"."""
     damage: tuple[Damage, ...] = ()

@@ -1,23 +1,28 @@
 // The page of a game. It asks for frames (server.py), draws them, and sends the player's moves. data.js draws the data.
+// stage.js says where things stand.
 // Nodes choose much of the text, so all of it goes into the page through `textContent`.
 "use strict";
 
 const POLL_MS = 70;
 const MIN_FLIGHT_MS = 150; // A faster message is drawn as if it took this long.
+const GLIDE_MS = 300; // How long nodes take to reach their new spots.
 const REWIND_S = 0.5;
 const LANE = { width: 330, left: 36, height: 19 };
-const STAGE = { width: 1000, height: 560, card: 272, radius: 23, top: 185 }; // The clients' card is above `top`.
 const CLIENTS = { x: STAGE.width / 2, y: 130 };
 const COLOURS = 4; // Of terms: see report.css.
 
 const $ = (id) => document.getElementById(id);
 const seconds = (ns) => `${(ns / 1e9).toFixed(3)} s`;
 const chosen = new Set(), places = new Map(), drawn = new Map();
-let setup, frame, picture, frameAtMs = 0, shownNs = 0, typedKey = "", isMet = false;
+let setup, frame, picture, frameAtMs = 0, shownNs = 0, typedKey = "", isMet = false, radius = STAGE.radius, glidesUntilMs = 0;
+
+function set(element, attributes) {
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+}
 
 function add(parent, tag, attributes = {}, text = "") {
   const element = parent.appendChild(document.createElementNS(parent.namespaceURI, tag));
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  set(element, attributes);
   element.textContent = text;
   return element;
 }
@@ -140,24 +145,16 @@ function listen() {
 
 // The cluster.
 
-// The nodes stand on two arcs, and each has its data beside it. The clients are at the top, between the arcs.
+// Makes the elements of each node and link. `arrange` gives them their places.
 function buildCluster() {
-  const count = setup.nodes.length, rows = Math.ceil(count / 2), middle = STAGE.width / 2;
-  const height = Math.min(300, (STAGE.height - (rows <= 3 ? 80 : 0)) / rows), spacing = (STAGE.height - STAGE.top) / Math.max(1.4, rows - 0.6);
-  const radius = Math.min(STAGE.radius, spacing / 2 - 6);
-  $("cluster").classList.toggle("is-roomy", rows <= 3);
   setup.nodes.forEach((name, number) => {
-    const side = number < rows ? -1 : 1, size = side < 0 ? rows : count - rows;
-    const fromMiddle = (number % rows) - (size - 1) / 2; // In rows.
-    const cardY = STAGE.height - (rows * height) / 2 + fromMiddle * height, y = (STAGE.top + STAGE.height) / 2 + fromMiddle * spacing;
-    const x = middle + side * (middle - STAGE.card - radius - 14) * Math.cos((2.3 * fromMiddle) / rows);
     const node = add($("nodes"), "g", { "data-node": name, role: "button", tabindex: 0 });
-    add(node, "line", { class: "tie", x1: x, y1: y, x2: middle + side * (middle - STAGE.card), y2: cardY });
-    add(node, "circle", { class: "ring", cx: x, cy: y, r: radius + 6 });
-    add(node, "circle", { class: "body", cx: x, cy: y, r: radius });
-    add(node, "text", { class: "name", x, y: y + 6 }, name);
-    const left = side < 0 ? 0 : STAGE.width - STAGE.card;
-    const frameOfCard = add(node, "foreignObject", { x: left, y: cardY - height / 2, width: STAGE.card, height });
+    add(node, "line", { class: "tie" });
+    const disc = add(node, "g", { class: "disc" });
+    add(disc, "circle", { class: "ring" });
+    add(disc, "circle", { class: "body" });
+    add(disc, "text", { class: "name", y: 6 }, name);
+    const frameOfCard = add(node, "foreignObject", { width: STAGE.card });
     const card = add(frameOfCard.appendChild(document.createElement("div")), "div", { class: "card" });
     const head = add(card, "header");
     add(head, "b", {}, name);
@@ -166,13 +163,52 @@ function buildCluster() {
     add(card, "div", { id: `data-${number}`, class: "items" });
     add(card, "div", { id: `timeouts-${number}`, class: "timeouts" });
     node.onclick = () => choose(name);
-    for (const [other, place] of places) {
+    for (const other of places.keys()) {
       const link = add($("links"), "g", { class: "link", "data-from": other, "data-to": name });
-      for (const kind of ["grip", ""]) add(link, "line", { class: kind, x1: x, y1: y, x2: place.x, y2: place.y });
+      for (const kind of ["grip", ""]) add(link, "line", { class: kind });
       link.onclick = () => move("cut", [other, name]);
     }
-    places.set(name, { x, y, node });
+    places.set(name, { node, ...MIDDLE });
   });
+}
+
+// Sends each node towards its spot, moves its card, and shades the sides of a partition.
+function arrange(shades, sides) {
+  const spots = spotsOf(sides);
+  radius = radiusFor(spots);
+  $("cluster").classList.toggle("is-roomy", spots[0].card.isRoomy);
+  glidesUntilMs = glidesUntilMs ? performance.now() + GLIDE_MS : 1; // The first picture needs no movement.
+  for (const spot of spots) {
+    const place = places.get(spot.name), { node } = place, { column, height, y } = spot.card;
+    Object.assign(place, { start: { x: place.x, y: place.y }, spot });
+    set(node.querySelector("foreignObject"), { x: column === LEFT ? 0 : STAGE.width - STAGE.card, y: y - height / 2, height });
+    set(node.querySelector(".tie"), { x2: MIDDLE.x + column * (MIDDLE.x - STAGE.card), y2: y });
+    node.querySelector(".tie").toggleAttribute("hidden", column !== spot.column); // It would look like a link.
+    set(node.querySelector(".ring"), { r: radius + 6 });
+    set(node.querySelector(".body"), { r: radius });
+  }
+  for (const side of sides.length > 1 ? sides : []) {
+    const [xs, ys] = ["x", "y"].map((axis) => side.map((name) => places.get(name).spot[axis])), margin = radius + 9;
+    const x = Math.min(...xs) - margin, y = Math.min(...ys) - margin;
+    add(shades, "rect", { x, y, width: Math.max(...xs) + margin - x, height: Math.max(...ys) + margin - y, rx: margin });
+  }
+  glide();
+}
+
+// Draws the nodes and their links where they are on the way to their spots.
+function glide() {
+  const rest = Math.max(0, glidesUntilMs - performance.now()) / GLIDE_MS;
+  for (const place of [...places.values()].filter(({ spot }) => spot)) {
+    for (const axis of ["x", "y"]) place[axis] = place.spot[axis] + (place.start[axis] - place.spot[axis]) * rest ** 2;
+    set(place.node.querySelector(".disc"), { transform: `translate(${place.x} ${place.y})` });
+    set(place.node.querySelector(".tie"), { x1: place.x, y1: place.y });
+  }
+  for (const link of $("links").children) {
+    const from = places.get(link.dataset.from), to = places.get(link.dataset.to);
+    for (const line of link.children) set(line, { x1: from.x, y1: from.y, x2: to.x, y2: to.y });
+  }
+  drawn.delete("flights");
+  $("cluster").classList.toggle("is-gliding", rest > 0);
 }
 
 function drawNodes() {
@@ -189,14 +225,16 @@ function drawNodes() {
     node.querySelector(".status").textContent = words;
     node.querySelector(".roles").textContent = roles.join(", ");
   }
-  const cuts = new Set(picture.cuts.map(String));
-  for (const link of $("links").children) link.classList.toggle("is-cut", cuts.has(`${link.dataset.from},${link.dataset.to}`));
+  for (const link of $("links").children) link.classList.toggle("is-cut", isCut(picture.cuts, link.dataset.from, link.dataset.to));
+  const sides = sidesOf([...present], picture.cuts);
+  redraw("sides", sides, (shades) => arrange(shades, sides));
 }
 
 // Moves the messages between two frames. A lost one is hollow, and gets halfway.
 function drawFlights() {
   requestAnimationFrame(drawFlights);
   if (!picture) return;
+  if ($("cluster").matches(".is-gliding")) glide();
   const isRunning = !(frame.is_paused || frame.waits_for || frame.is_over);
   shownNs = frame.now_ns + (isRunning ? Math.min(2 * POLL_MS, performance.now() - frameAtMs) * 1e6 * frame.pace : 0);
   const leastNs = frame.is_paused ? 0 : MIN_FLIGHT_MS * 1e6 * frame.pace;
@@ -207,24 +245,42 @@ function drawFlights() {
     })
     .filter(({ share, isLost }) => share >= 0 && share < (isLost ? 0.5 : 1));
   redraw("flights", flights, (group) => {
-    const labelled = new Set(); // One label is enough for a broadcast.
     for (const each of flights) {
       const { from, to, type, isLost, isRoutine, share } = each;
       const [start, end] = [from, to].map((name) => places.get(name) ?? CLIENTS);
-      const dx = end.x - start.x, dy = end.y - start.y, length = Math.hypot(dx, dy), rim = (STAGE.radius + 8) / length;
+      const dx = end.x - start.x, dy = end.y - start.y, length = Math.hypot(dx, dy) || 1, rim = (radius + 8) / length;
       const way = rim + (1 - 2 * rim) * share, lane = 5 / length; // From rim to rim, and each direction on its own side.
-      const transform = `translate(${start.x + dx * way - dy * lane} ${start.y + dy * way + dx * lane})`;
+      Object.assign(each, { x: start.x + dx * way - dy * lane, y: start.y + dy * way + dx * lane });
       const classes = ["flight", isLost && "is-lost", isRoutine && "is-routine"];
+      const transform = `translate(${each.x} ${each.y})`;
       const flight = add(group, "g", { transform, class: classes.filter(Boolean).join(" "), "data-type": type });
       add(flight, "circle", { r: 13 });
       add(flight, "text", { class: "sign" }, "●");
-      if (!isRoutine && !labelled.has(type)) {
-        add(flight, "text", { class: "label", y: from && from < to ? -13 : 22 }, type.replaceAll("_", " ") + (isLost ? " (lost)" : ""));
-        labelled.add(type);
-      }
       flight.onpointerdown = () => showMessage(each); // It has moved on before a click would end.
     }
+    drawLabels(flights);
   });
+}
+
+// Names each type of message once, beside the first of them that has room. No label covers a node or anything else.
+function drawLabels(flights) {
+  const taken = [
+    { x: CLIENTS.x, y: 80, width: STAGE.width, height: 160 }, // The clients' card.
+    ...picture.nodes.map(({ name }) => squareAround(places.get(name), radius + 4)),
+    ...flights.map((flight) => squareAround(flight, 8)),
+  ];
+  $("labels").replaceChildren();
+  const wordsOf = ({ type, isLost }) => type.replaceAll("_", " ") + (isLost ? " (lost)" : "");
+  for (const [words, alike] of Map.groupBy(flights.filter(({ isRoutine }) => !isRoutine), wordsOf)) {
+    const label = add($("labels"), "text", {}, words), width = label.getComputedTextLength() + 4;
+    const box = alike.map((flight) => labelBox(flight, width, taken)).find(Boolean);
+    if (box) {
+      set(label, { x: box.x, y: box.y });
+      taken.push(box);
+    } else {
+      label.remove();
+    }
+  }
 }
 
 // The past.

@@ -48,7 +48,8 @@ class JudgedGame(NamedTuple):
         run, verdict = _stored(self.run), self.run.verdict.verdict
         final_tables = tables_in(self.snapshot_log.at(sys.maxsize)) if verdict == "fail" else {}
         damage = tuple(anomaly.damage for anomaly in found_anomalies(run) if anomaly.check and anomaly.damage)
-        return Forecast(now_ns, self.end_ns, verdict, answer_of(run), final_tables, damage)
+        violation = brief_answer(run) if verdict == "fail" else ""
+        return Forecast(now_ns, self.end_ns, verdict, answer_of(run), violation, final_tables, damage)
 
     def column(self, without_faults: RunResult) -> dict[str, str]:
         """Return this game's column of a comparison: the texts for its anomaly, its downtime and its cost.
@@ -126,8 +127,23 @@ def client_card(view: ShownRun, now_ns: int) -> ClientCard:
     except ChaosctlError as bug:  # A bug in the pattern's challenge or card must not end the game.
         lines.append(CardLine(printable(f"cannot be shown: {bug}")))
     lines.sort(key=lambda line: not line.is_anomaly)  # Anomalies come first.
+    if view.forecast:
+        lines = _in_line_with(view.forecast, lines)
     room = MAX_CARD_LINES - 1 if failed_requests else MAX_CARD_LINES
     return ClientCard(answers, lines[:room], is_met, failed_requests)
+
+
+def _in_line_with(forecast: Forecast, lines: list[CardLine]) -> list[CardLine]:
+    """Return the lines of a card that is red exactly if the forecast is, and then names the same violation.
+
+    The card tells the present, and some damage shows only when the faults heal.
+    """
+    if not forecast.violation:
+        return [line._replace(is_anomaly=False) for line in lines]
+    if any(line.is_anomaly and forecast.violation in line.text for line in lines):
+        return lines
+    in_the_end = CardLine(f"In the end: {forecast.violation}.", is_anomaly=True)
+    return sorted([*lines[:1], in_the_end, *lines[1:]], key=lambda line: not line.is_anomaly)
 
 
 def _played(view: ShownRun, calls: Sequence[Call], now_ns: int) -> Played:

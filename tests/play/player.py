@@ -150,7 +150,10 @@ class Page:
         self._choose_and_click([node], "#send")
 
     def _choose_and_click(self, nodes: Sequence[str], button: str) -> None:
-        self.click(*(f'[data-node="{node}"] .name' for node in nodes), button)
+        for node in nodes:  # A click at a position would miss a node that is just moving to its side of a partition.
+            element = self.browser.find_element("css selector", f'[data-node="{node}"] .name')
+            self.browser.execute_script("arguments[0].dispatchEvent(new Event('click', { bubbles: true }))", element)
+        self.click(button)
         wait_for(lambda: not self.texts('[aria-pressed="true"]') or self.texts(".is-refusal"))
 
     def speed(self, factor: float) -> None:

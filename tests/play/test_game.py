@@ -24,7 +24,7 @@ from chaosctl.play.remedies import plan_of_costs, remedies_of, with_remedy
 from chaosctl.play.simulated import GameSimulation, Simulated
 from chaosctl.recording.files.recorder import Rows
 from chaosctl.recording.files.stored_run import read_run
-from chaosctl.reports.wording.formatting import span_text
+from chaosctl.reports.screen.values import measured_text
 from chaosctl.runner.runtimes.event_loop import SimulationLimitError
 from chaosctl.support.errors import BadInput, ChaosctlError, RunError
 from chaosctl.support.units import NS_PER_MS, NS_PER_S
@@ -283,9 +283,23 @@ def test_the_timeline_of_a_game_shows_the_downtime_of_its_report():
         engine.move(PlayerCommand("heal", [], ""))
         go_to(engine, 4000)
         picture = Painter(engine.game.plan, engine.game.info).picture(engine.rows, engine.now_ns, NS_PER_S)
-    downtime_s = read_run(engine.finish()).metrics.value("downtime")
-    assert 1 < downtime_s < 1.6
-    assert f"clients see an outage of {span_text(downtime_s)}" in [text for _, text, _ in picture.timeline]
+    run = read_run(engine.finish())
+    assert 1 < run.metrics.value("downtime") < 1.6
+    downtime = measured_text(run, "downtime", run.metrics.find("downtime"))
+    assert any(text.endswith(downtime) for _, text, _ in picture.timeline)
+
+
+@pytest.mark.thorough
+def test_the_card_names_a_loss_that_shows_only_when_the_faults_heal():
+    with simulating("split-brain/no-quorum") as engine:
+        go_to(engine, 1000)
+        engine.move(PlayerCommand("split", ["n1", "n5"], ""))
+        go_to(engine, 2000)
+        assert wait_for_verdict(engine) == "fail"
+        [red] = [line.text for line in card_of(engine).lines if line.is_anomaly]
+        lost = engine.forecast.damage[0].amount
+        assert f"{lost} acknowledged write" in red
+        assert f"{lost} acknowledged write" in engine.forecast.answer
 
 
 @pytest.mark.thorough

@@ -25,7 +25,8 @@ def play(engine, steps):
 
 
 def shows_anomaly_to_data(engine):
-    return any(line.is_anomaly for line in card_of(engine).lines)
+    """Return whether the pattern's own lines show one. The line of the forecast agrees with it anyway."""
+    return any(line.is_anomaly and not line.text.startswith("In the end") for line in card_of(engine).lines)
 
 
 def test_each_challenge_has_a_hint_here_that_needs_only_the_moves_on_show():

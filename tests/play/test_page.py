@@ -60,7 +60,7 @@ def test_after_a_crash_of_the_leader_another_node_leads_and_undo_takes_that_back
         page.wait_for_text("#timeline li", rf"{leader} \(leader\) crashes")
         page.speed(0.2)
         wait_for(lambda: set(page.texts(".node.leader .name")) - {leader})
-        page.wait_for_text("#forecast", "(?s)PASS.*Downtime")
+        page.wait_for_text("#forecast", "PASS")
         page.click("#all-moves")
 
         page.move("pause", leader)
@@ -90,10 +90,10 @@ def test_a_split_brain_shows_its_loss_and_becomes_a_red_test(browser):
         now_ns = wait_for(lambda: (frame := player.frame())["is_paused"] and frame["now_ns"])
         forecast = wait_for(lambda: (each := player.frame()["forecast"]) and each["time_ns"] == now_ns and each)
         page.wait_for_text("#forecast", re.escape(f"FAIL. {forecast['answer']}"))
-        loss = page.wait_for_text("#forecast", r"\d+ acknowledged [^.,]*")[0]
+        loss = page.wait_for_text("#forecast", r"\d+ acknowledged writes?")[0]
         page.click("#finish")
         page.wait_for_text("#command", "chaosctl run --simulate split-brain-played.toml")
-        page.wait_for_text("#report", "discards divergent entries")
+        page.wait_for_text("#report", loss)
         code, report = player.result()
     assert code == 1
     assert loss in report
