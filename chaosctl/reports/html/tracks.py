@@ -24,6 +24,7 @@ from chaosctl.reports.details.anomalies import failed_checks, found_anomalies
 from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.details.tables import overall_value
 from chaosctl.reports.html.plots import LABEL_WIDTH, RIGHT_MARGIN, WIDTH, Scale
+from chaosctl.reports.screen.values import measured_text
 from chaosctl.reports.timeline.by_fault import FaultTimeline
 from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import clients_text, outage_text
@@ -83,7 +84,7 @@ def tracks_of(run: StoredRun, fault_timeline: FaultTimeline | None, scale: Scale
         *_damage_tracks(run, scale),
     ]
     if overall_value(run, "downtime"):
-        tracks += _outage_tracks(run.recording, scale)
+        tracks += _outage_tracks(run, scale)
     return [track for track in tracks if track.bars]
 
 
@@ -166,10 +167,15 @@ def _damage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
         yield Track("damage", printable(anomaly.text), bars, is_of_lost_writes=anomaly.counted_as == "lost-writes")
 
 
-def _outage_tracks(recording: Recording, scale: Scale) -> Iterator[Track]:
+def _outage_tracks(run: StoredRun, scale: Scale) -> Iterator[Track]:
     """Yield the outages. Availability does not show one that ends before the clients time out."""
+    recording = run.recording
     counted = counted_outages(recording)
     episodes = [_Episode(*outage.span, [outage_text(recording, [outage])]) for outage in counted]
+    if counted:  # The longest one is the run's downtime, which has more digits if a threshold is near.
+        longest = max(range(len(counted)), key=lambda number: counted[number].seconds)
+        downtime = measured_text(run, "downtime", overall_value(run, "downtime"))
+        episodes[longest] = episodes[longest]._replace(labels=[downtime])
     yield Track("outage", "downtime", _labelled_bars(episodes, scale))
 
     episodes = []
