@@ -75,7 +75,7 @@ def test_node_output_is_escaped(open_page, store):
     browser.find_element(By.CSS_SELECTOR, "[data-time]").click()
     wait_until(lambda: any(title.text for title in browser.find_elements(By.CLASS_NAME, "title")[:1]))
     assert INJECTION in browser.find_element(By.CLASS_NAME, "states").get_property("textContent")
-    assert browser.title == "FAIL: by-hand"
+    assert browser.title.endswith(": by-hand")
     assert INJECTION in browser.find_element(By.CLASS_NAME, "sentence").text
     assert len(browser.find_elements(By.CSS_SELECTOR, "script")) == 1
     assert browser.find_elements(By.TAG_NAME, "img") == []
