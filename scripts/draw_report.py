@@ -48,7 +48,7 @@ class View:
 
 
 DIAGRAM = View(".stepper figure .wide")
-OVER_TIME = View(".compared thead, .compared .over-time", width_px=1200)
+OVER_TIME = View(".screen .over-time", width_px=1200)
 FIRST_SCREEN = View("#overview", width_px=1366)
 """The verdict, the sentence, the cards and the plot."""
 THUMBNAIL = View(f".top h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)

@@ -31,7 +31,7 @@ IN_THIS_PROCESS = {
     "run": ("ask.toml --simulate", 0, "PASS"),
     "sweep": ("ask.toml --seeds 1 --workers 1", 0, "PASS"),
     "explore": ("lost.toml --seeds 1 --limit 1 --workers 1", 1, "FOUND A BUG"),
-    "compare": ("ask.toml --vary system.nodes=3,5 --seeds 1", 0, "availability"),
+    "compare": ("ask.toml --vary system.nodes=3,5 --seeds 1", 0, "messages-per-operation"),
     "test": ("-w echo --bin ask.toml --print", 0, "echo"),
     "verify": ("ask.toml --workers 1 --set verify.operations=1 --set verify.timers=0 --set system.nodes=1", 0, "PASS"),
     "report": ("lost", 0, "FAIL"),

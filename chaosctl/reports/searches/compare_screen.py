@@ -211,7 +211,7 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
     totals = {row["metric"]: row for row in document["metrics"] if row["phase"] == ALL and not row["slice"]}
     if named:
         others = [row for row in document["metrics"] if row["metric"] in named and is_shown_on_request(row)]
-        others.sort(key=lambda row: (not row["slice"], row["phase"] != FAULTS))
+        others.sort(key=lambda row: (not row["slice"], row["phase"] != ALL, row["phase"] != FAULTS))
     else:
         others = [
             totals[name]
@@ -223,8 +223,8 @@ def main_rows(document: CompareDocument, told: Sequence[Contrast] = ()) -> list[
     rows += [row for row in others if _differs(row)]
 
     distinct: dict[tuple[str, ...], ComparedMetric] = {}
-    for row in rows:  # A phase or a side gets no row if it only repeats another one.
-        distinct.setdefault((row["metric"], *_cells(row, document)), row)
+    for row in rows:  # A phase gets no row if it only repeats another one.
+        distinct.setdefault((row["metric"], *row["slice"], *_cells(row, document)), row)
     return list(distinct.values())
 
 

@@ -44,8 +44,7 @@ def open_page_of(browser, tmp_path):
 
 def test_comparison_has_table_and_plots(open_page_of):
     browser = open_page_of("compare", "--vary", "system.nodes=3,5,1", "--seeds", "6")
-    assert "nodes=5" in browser.find_element(By.CSS_SELECTOR, ".gate .fail").text
-    assert len(browser.find_elements(By.CSS_SELECTOR, ".strip:has(.available)")) == 3
+    assert any("nodes=5" in line.text for line in browser.find_elements(By.CSS_SELECTOR, ".gate .fail"))
     assert len(browser.find_elements(By.CSS_SELECTOR, ".lines .median")) >= 2
     assert "messages-per-operation" in browser.find_element(By.ID, "all-metrics").text
 
