@@ -10,7 +10,9 @@ from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.html.page import render, render_template
 from chaosctl.reports.searches.finished_search import FinishedSearch
 
-WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
+WORST_RUN_NOTE = (
+    "The worst run is the first that failed, or else an unknown one, or else that with the longest downtime."
+)
 
 
 @dataclass(frozen=True)
