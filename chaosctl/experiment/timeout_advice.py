@@ -77,7 +77,7 @@ class TimeoutAdvice:
         verb = "expires" if len(hopeless) == 1 else "expire"
         victims = "Elections and requests" if self._has_elections else "Requests"
         problem = f"{names} {verb} within {self._round_trips.between_nodes.text}."
-        return f"{problem} {victims} over such a slow link may fail. `chaosctl validate` suggests values."
+        return f"{problem} {victims} may fail: see `chaosctl validate`."
 
     def server_warning(self, failure_timeout_s: float) -> str:
         """Return the `warning` for a real server whose nodes give up on each other after this time."""

@@ -41,7 +41,7 @@ Cut = tuple[str, str]
 
 PHRASE_BY_SHAPE = {
     "star": "leaves {} as the only connection between the other nodes",
-    "bridge": "splits the nodes into two halves, and only {} reaches both",
+    "bridge": "splits the nodes, and only {} reaches both halves",
     "chain": "leaves only a chain of connections, with {} at one end",
     "ring": "leaves each node connected to a different majority",
 }

@@ -14,6 +14,8 @@ from chaosctl.reports.wording.symbols import ASCII, UNICODE
 from chaosctl.support.text import text_width
 
 RANGE = re.compile(r"(?P<sign>[<≥] )?(?P<low>-?[\d.]+)(?:–(?P<high>-?[\d.]+))?")
+CUT = re.compile(r"(?m)…| \.\.\.$|[A-Za-z]\.\.\.")
+"""Matches an ellipsis, but not the dots of an ASCII strip."""
 
 
 def latest_run(experiment="*"):
@@ -78,7 +80,7 @@ def assert_fits_a_terminal(run):
         text = "\n".join(lines)
         assert len(lines) <= 24, text
         assert max(map(text_width, lines)) <= 80, text
-        assert symbols.ellipsis not in text, text
+        assert not re.search(CUT, text), text
         assert symbols is UNICODE or text.isascii(), text
     assert 1 <= len(re.findall(r"\.(?: |$)", screen.answer)) <= 2, screen.answer
     assert not (screen.table and screen.steps), "the steps take the place of the table"

@@ -136,7 +136,9 @@ def _gate_lines(gate: Sequence[GateLine], name_width: int, symbols: Symbols, lim
         name_width = max(name_width, widest)
     for result, name, value in gate:
         sign, style = (symbols.verdicts[result], STYLES[result]) if result else (" ", "dim")
-        yield from _labelled(Text(f"{sign} {align_left(name, name_width)}{GAP}", style), value, symbols, limit)
+        room = COLUMNS - text_width(INDENT + GAP + symbols.spell(value))  # Better out of line than cut.
+        width = room if text_width(name) <= room < name_width else name_width
+        yield from _labelled(Text(f"{sign} {align_left(name, width)}{GAP}", style), value, symbols, limit)
 
 
 def _strip_lines(strip: Strip, name_width: int, symbols: Symbols) -> Iterator[Text]:

@@ -202,10 +202,8 @@ def _find_too_many_commits(
 
 def _answer_evidence(calls: list[Call], transfer_text: str) -> Iterator[Evidence]:
     for call in calls[:MAX_EXAMPLES]:
-        outcome = "received an acknowledgement" if call.outcome == "ok" else "was rejected"
-        yield operation_evidence(
-            call.last, f"{client_name(call.last)} requested a transfer of {transfer_text} and {outcome}"
-        )
+        outcome = "acknowledged" if call.outcome == "ok" else "rejected"
+        yield operation_evidence(call.last, f"{client_name(call.last)}'s transfer of {transfer_text} was {outcome}")
 
 
 def _branch_evidence(transactions: list[DistributedTransaction]) -> Iterator[Evidence]:
