@@ -20,7 +20,6 @@ def targets_of(run):
 @pytest.mark.parametrize(
     ("short", "long"),
     [
-        ('expect.thresholds = ["downtime<=500ms"]', 'expect.thresholds = [{ metric = "downtime", max = 0.5 }]'),
         (
             'faults = [{ kind = "delay", amount = "20ms", jitter = "5ms" }]',
             'faults = [{ kind = "delay", latency = { distribution = "uniform", min = "15ms", max = "25ms" } }]',
@@ -39,6 +38,12 @@ def targets_of(run):
 def test_short_form_is_saved_as_the_long_one(short, long):
     saved = [dump(load(file("two-phase-commit", form), catalogue())) for form in (short, long)]
     assert saved[0] == saved[1]
+
+
+def test_a_short_threshold_is_the_long_one():
+    forms = ('"downtime<=500ms"', '{ metric = "downtime", max = 0.5 }')
+    [short, long] = load(file("single", f"expect.thresholds = [{', '.join(forms)}]"), catalogue()).expect.thresholds
+    assert (short.metric, short.min, short.max, short.strict) == (long.metric, long.min, long.max, long.strict)
 
 
 def test_strict_bound_is_missed_by_an_equal_value(simulate):
