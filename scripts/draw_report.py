@@ -49,8 +49,8 @@ class View:
 
 DIAGRAM = View(".stepper figure .wide")
 OVER_TIME = View(".screen .over-time", width_px=1200)
-FIRST_SCREEN = View("#overview", width_px=1366)
-"""The verdict, the sentence, the cards and the plot."""
+FIRST_SCREEN = View(".screen", width_px=1366)
+"""The verdict, the answer, the gate and the plot."""
 THUMBNAIL = View(f".top h1, {DIAGRAM.parts}", max_height_px=480, scale=0.75)
 """For the gallery: the verdict, and the beginning of the sequence diagram."""
 

@@ -28,9 +28,6 @@ from chaosctl.reports.wording.symbols import UNICODE
 CODE_COLUMNS = 100
 """A code block of this width fits on a GitHub page without scrolling."""
 
-LEFT, RIGHT = "---", "---:"
-"""How Markdown writes the alignment of a column."""
-
 _MARKUP_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 
 
@@ -60,12 +57,10 @@ def folded(line: str, report: str) -> str:
     return f"<details><summary>{html.escape(line)}</summary>\n\n{report}\n</details>\n"
 
 
-def table(rows: Sequence[Sequence[str]], alignments: Sequence[str] = ()) -> str:
-    """Return a table whose first row has the headings. By default, all columns but the first are aligned right."""
+def table(rows: Sequence[Sequence[str]]) -> str:
+    """Return a table whose first row has the headings. All columns but the first are aligned right."""
     headings, *body = (f"| {' | '.join(map(escape, row))} |" for row in rows)
-    if not alignments:
-        alignments = [LEFT] + [RIGHT] * (len(rows[0]) - 1)
-    return "\n".join([headings, f"|{'|'.join(alignments)}|", *body])
+    return "\n".join([headings, "|---|" + "---:|" * (len(rows[0]) - 1), *body])
 
 
 def escape(text: str) -> str:
