@@ -250,4 +250,6 @@ def _wrap(text: str, width: int, symbols: Symbols, limit: int) -> list[str]:
         mark = f" {symbols.ellipsis}"
         last = wrap_words(lines[limit - 1], width - len(mark))[0]
         lines = [*lines[: limit - 1], truncate(last, width - len(mark), "") + mark]
+    if limit <= ROWS:  # Only a whole report keeps a word that is longer than a line.
+        lines = [truncate(line, width, symbols.ellipsis) for line in lines]
     return [line.replace("\N{NO-BREAK SPACE}", " ") for line in lines]

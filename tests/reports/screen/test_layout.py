@@ -64,10 +64,7 @@ def test_any_text_leaves_the_blocks_in_their_order_within_24_lines_of_80_columns
     places = [shown.index(block) for block in BLOCKS]
     assert places == sorted(places)
     assert len(shown.splitlines()) <= 24
-    for line in shown.splitlines():
-        assert line.isprintable()
-        has_long_word = any(text_width(word) > 50 for word in line.split())  # It stays whole, to be copied.
-        assert text_width(line) <= 80 or has_long_word, shown
+    assert all(text_width(line) <= 80 and line.isprintable() for line in shown.splitlines()), shown
 
 
 def test_wide_characters_do_not_shift_a_row_of_the_strip():
