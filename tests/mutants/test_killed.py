@@ -13,6 +13,7 @@ from chaosctl.search.seed_job import run_seed
 from tests.mutants.hunt import HuntJob, SearchLimit, hunt, planted_bugs
 from tests.mutants.mutant import edited_sources, failure_names, installed, schedule_text
 from tests.mutants.table import CONTROLS, MUTANTS
+from tests.reports.printed import assert_fits_a_terminal
 
 FIRST_BY_PATTERN = {mutant.pattern: mutant for mutant in reversed(MUTANTS)}
 
@@ -20,10 +21,11 @@ FIRST_BY_PATTERN = {mutant.pattern: mutant for mutant in reversed(MUTANTS)}
 @pytest.mark.rows(ci={"mutant": FIRST_BY_PATTERN.values()})
 @pytest.mark.thorough
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
-def test_mutant_fails_its_check(mutant, simulate):
+def test_mutant_fails_its_check_on_a_screen_that_fits(mutant, simulate):
     with installed(mutant):
         run = simulate(mutant.text, overrides=list(mutant.overrides))
     assert mutant.check in failure_names(run.finished.verdict), run.why
+    assert_fits_a_terminal(run.stored, may_cut=True)  # Some bugs have evidence that no shipped run has.
 
 
 @pytest.mark.thorough

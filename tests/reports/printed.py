@@ -72,15 +72,15 @@ def range_of(text):
     return number, float(match["high"] or number)
 
 
-def assert_fits_a_terminal(run):
-    """Assert that the screen of a run fits 24 lines of 80 columns without a cut, in Unicode and in plain ASCII."""
+def assert_fits_a_terminal(run, *, may_cut=False):
+    """Assert that the screen of a run fits 24 lines of 80 columns, in Unicode and in plain ASCII."""
     screen = screen_of(run)
     for symbols in (UNICODE, ASCII):
         lines = [line.plain for line in screen_lines(screen, symbols)]
         text = "\n".join(lines)
         assert len(lines) <= 24, text
         assert max(map(text_width, lines)) <= 80, text
-        assert not re.search(CUT, text), text
+        assert may_cut or not re.search(CUT, text), text
         assert symbols is UNICODE or text.isascii(), text
     assert 1 <= len(re.findall(r"\.(?: |$)", screen.answer)) <= 2, screen.answer
     assert not (screen.table and screen.steps), "the steps take the place of the table"
