@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.recording.files.search_documents import label_text
-from chaosctl.reports.wording.formatting import format_metric, with_uncertainty
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
 
 ROOT = Path(__file__).parents[1]
 MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
@@ -160,8 +160,10 @@ def _verdict(column: dict[str, Any]) -> str:
 def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) -> str:
     if value is None:
         return "-"
-    text = " .. ".join(dict.fromkeys(format_metric(float(f"{value[name]:.3g}"), unit) for name in statistics))
-    return with_uncertainty(text, value[statistics[-1]], value["upper_bound"], is_lower_bound=value["at_least"])
+    if value["upper_bound"] and not value[statistics[-1]]:
+        return bounds_text((0, value["upper_bound"]), unit)
+    write_number = at_least_text if value["at_least"] else value_text
+    return " .. ".join(dict.fromkeys(write_number(value[name], unit) for name in statistics))
 
 
 def write(page: Path, word: str, *, only_outputs: bool) -> None:

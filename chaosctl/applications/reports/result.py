@@ -11,7 +11,7 @@ from chaosctl.applications.records.exploration import ApplicationExploration, re
 from chaosctl.applications.reports import ci, findings_text
 from chaosctl.reports.html.page import render_template_file, tone_of
 from chaosctl.reports.html.sequence import figure_of_request
-from chaosctl.reports.searches import Headline
+from chaosctl.reports.searches import VerdictLine
 from chaosctl.reports.wording.symbols import UNICODE, Symbols
 
 TEMPLATE = Path(__file__).with_name("findings.html.j2")
@@ -33,7 +33,7 @@ class ExplorationResult:
         exploration = read_exploration(folder)
         return None if exploration is None else cls(exploration, folder)
 
-    def headline(self) -> Headline:
+    def headline(self) -> VerdictLine:
         return findings_text.headline(self._exploration, UNICODE)
 
     def text(self, symbols: Symbols, width: int, *, show_all: bool) -> str:

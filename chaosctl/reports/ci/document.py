@@ -47,7 +47,7 @@ class MissedThreshold(msgspec.Struct, forbid_unknown_fields=True):
     max: float | None
 
 
-class Condition(msgspec.Struct, forbid_unknown_fields=True):
+class GateCondition(msgspec.Struct, forbid_unknown_fields=True):
     """A check, several checks or a threshold, with what was found. A line that only informs has no `result`."""
 
     result: Verdict | None
@@ -71,7 +71,7 @@ class RunSummary(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """What happened to the data, and then to the clients, in the words of the terminal."""
     why: str
     """The reason that verdict.json records. For an unknown one, it says what to change."""
-    gate: list[Condition]
+    gate: list[GateCondition]
     """The first eight conditions of the verdict, as the terminal shows them."""
     notes: list[str]
     """The first eight notes of the terminal, such as what chaosctl has adapted, or what a pass has not tested."""
@@ -169,7 +169,7 @@ def summary_json(run: StoredRun) -> dict[str, Any]:
         as_expected=screen.headline.result is Verdict.PASS,
         answer=printable(screen.answer, MAX_TEXT_CHARS),
         why=printable(verdict.why or " ".join(run.recording.notes), MAX_TEXT_CHARS),
-        gate=[Condition(*line) for line in screen.gate[:MAX_LINES]],
+        gate=[GateCondition(*line) for line in screen.gate[:MAX_LINES]],
         notes=[printable(f"{label}: {text}", MAX_TEXT_CHARS) for label, text in screen.main_notes[:MAX_LINES]],
         failed_checks=list(failed_checks(run)),
         unknown_checks=[name for name, check in verdict.checks.items() if check.result == "unknown"],

@@ -47,8 +47,8 @@ from chaosctl.reports.timeline.shown_outages import (
     outages_of_some_clients,
 )
 from chaosctl.reports.wording.fault_text import past_fault_clause
-from chaosctl.reports.wording.formatting import format_limit, join_nonempty
-from chaosctl.reports.wording.threshold_text import scope_text
+from chaosctl.reports.wording.formatting import join_nonempty
+from chaosctl.reports.wording.threshold_text import missed_limit_text, scope_text
 from chaosctl.support.text import as_clause, printable
 from chaosctl.support.units import NS_PER_S
 
@@ -222,14 +222,13 @@ def _why_unknown(verdict: VerdictDocument) -> str:
 
 
 def _missed_threshold_clause(run: StoredRun, threshold: ThresholdResult) -> str:
-    is_too_low = threshold.max is None or (threshold.min is not None and (threshold.value or 0) <= threshold.min)
-    limit = threshold.min if is_too_low else threshold.max
-    assert limit is not None, "a threshold has a minimum or a maximum"
     quantity = join_nonempty(" ", threshold.metric, scope_text(threshold))
     if unit_of(run, threshold.metric) not in ("", "s", "ms", "share", "1/s"):  # Any other unit names what is counted.
         quantity = f"number of {quantity}"
     value = measured_text(run, threshold.metric, threshold) or NOT_MEASURED
-    return f"the {quantity} was {value}, but the limit is {format_limit(limit, unit_of(run, threshold.metric))}"
+    return (
+        f"the {quantity} was {value}, but the limit is {missed_limit_text(threshold, unit_of(run, threshold.metric))}"
+    )
 
 
 def clients_clause(run: StoredRun) -> str:

@@ -18,7 +18,7 @@ from chaosctl.analysis.checks.evidence import count_text
 from chaosctl.recording.files.search_documents import BaselineChange, BaselineComparison, BaselineEdit, Sensitivity
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen
+from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen
 from chaosctl.reports.wording.commands import DEFAULT_RESULTS, run_command
 from chaosctl.reports.wording.formatting import PHASE_LABELS, join_nonempty, slice_label
 from chaosctl.reports.wording.numbers import median_text, value_text
@@ -36,7 +36,7 @@ def with_baseline(screen: Screen, run: StoredRun) -> Screen:
         return screen
     own_gate = [line for line in screen.gate if line.result]  # With a baseline, metrics do have a limit.
     gate = [GateLine(result, printable(name), printable(value)) for result, name, value in _gate(comparison)]
-    notes = [Note(label, printable(text)) for label, text in _notes(comparison)]
+    notes = [NoteLine(label, printable(text)) for label, text in _notes(comparison)]
     if not is_decided_by_baseline(run):
         return replace(screen, gate=[*own_gate, *gate], notes=[*screen.notes, *notes])
 
@@ -167,32 +167,32 @@ def _edit_text(edit: BaselineEdit) -> str:
     return f"{edit.before or 'not set'} before, {edit.now or 'not set'} now"
 
 
-def _notes(comparison: BaselineComparison) -> Iterator[Note]:
+def _notes(comparison: BaselineComparison) -> Iterator[NoteLine]:
     """Yield what may explain a regression, what was not compared, and then the changes that are no regressions."""
     if comparison.worse and comparison.why_unknown:
-        yield Note("Untested", comparison.why_unknown)
+        yield NoteLine("Untested", comparison.why_unknown)
     for edit in comparison.edits:
         if edit.is_comparable:
-            yield Note("Edited", f"{edit.key}: {_edit_text(edit)}")
+            yield NoteLine("Edited", f"{edit.key}: {_edit_text(edit)}")
     tolerated = [change for change in comparison.changes if not change.is_worse and not change.may_be_machine]
     yield from _uncompared_notes(tolerated)
     yield from _sensitivity_notes(comparison.sensitivity)
     yield from _tolerated_notes(tolerated)
 
 
-def _uncompared_notes(tolerated: Sequence[BaselineChange]) -> Iterator[Note]:
+def _uncompared_notes(tolerated: Sequence[BaselineChange]) -> Iterator[NoteLine]:
     if names := [_name(change) for change in tolerated if change.before is None and change.what != "verdict"]:
-        yield Note("Untested", f"The baseline has no value of {abbreviate(names)}.")
+        yield NoteLine("Untested", f"The baseline has no value of {abbreviate(names)}.")
     if names := [_name(change) for change in tolerated if change.lost_seeds]:
-        yield Note("Untested", f"Fewer seeds than before have a value of {abbreviate(names)}.")
+        yield NoteLine("Untested", f"Fewer seeds than before have a value of {abbreviate(names)}.")
 
 
-def _tolerated_notes(tolerated: Sequence[BaselineChange]) -> Iterator[Note]:
+def _tolerated_notes(tolerated: Sequence[BaselineChange]) -> Iterator[NoteLine]:
     if names := list(dict.fromkeys(change.what for change in tolerated if change.is_internal)):
-        yield Note("Overhead", f"More {' and '.join(names)}, which fails only if the file names it.")
+        yield NoteLine("Overhead", f"More {' and '.join(names)}, which fails only if the file names it.")
     for change in filter(_is_visible, tolerated):
         if change.spread or (change.phase == "all" and not change.side and not change.is_internal):
-            yield Note("Changed", join_nonempty(" ", _change_sentence(change), _noise_sentence(change)))
+            yield NoteLine("Changed", join_nonempty(" ", _change_sentence(change), _noise_sentence(change)))
 
 
 def _is_visible(change: BaselineChange) -> bool:
@@ -207,7 +207,7 @@ def _noise_sentence(change: BaselineChange) -> str:
     return f"That may be noise, because the baseline ranges from {low} to {high}."
 
 
-def _sensitivity_notes(sensitivity: Sensitivity | None) -> Iterator[Note]:
+def _sensitivity_notes(sensitivity: Sensitivity | None) -> Iterator[NoteLine]:
     """Yield how small a regression the baseline of a real program detects."""
     if sensitivity is None:
         return
@@ -219,20 +219,20 @@ def _sensitivity_notes(sensitivity: Sensitivity | None) -> Iterator[Note]:
     if sensitivity.failure_ratio is not None:
         sizes.append(f"errors in {value_text(sensitivity.failure_ratio, 'share')} of the requests")
     if sensitivity.is_saved_on_slow_machine:
-        yield Note("Baseline", "The baseline was saved on a busy or slower machine. Save it again on an idle one.")
-    yield Note("Baseline", f"The baseline can detect about {', or '.join(sizes)}.")
+        yield NoteLine("Baseline", "The baseline was saved on a busy or slower machine. Save it again on an idle one.")
+    yield NoteLine("Baseline", f"The baseline can detect about {', or '.join(sizes)}.")
     if sensitivity.latency_s is None:
-        yield Note("Untested", "Latency is not compared, because the baseline has none without faults.")
+        yield NoteLine("Untested", "Latency is not compared, because the baseline has none without faults.")
 
 
-def _commands(comparison: BaselineComparison) -> Iterator[Command]:
+def _commands(comparison: BaselineComparison) -> Iterator[NextCommand]:
     """Yield the run that shows the worst regression, and the command that accepts the change, if it may be accepted."""
     runtime = [] if comparison.real_runs else ["--simulate"]
     for change in _regressions(comparison)[:1]:
         options = [*runtime, "--seed", str(change.seed)]
         for override in comparison.overrides:
             options += ["--set", override]
-        yield Command("Worst", run_command(comparison.file, *options, results=Path(comparison.results)))
+        yield NextCommand("Worst", run_command(comparison.file, *options, results=Path(comparison.results)))
     # A baseline is of the file alone. A new one would also hide a regression that the machine only may explain.
     if not comparison.overrides and not any(each.is_failure or each.may_be_machine for each in comparison.changes):
-        yield Command("Accept", run_command(comparison.file, *runtime, "--save-baseline", results=DEFAULT_RESULTS))
+        yield NextCommand("Accept", run_command(comparison.file, *runtime, "--save-baseline", results=DEFAULT_RESULTS))

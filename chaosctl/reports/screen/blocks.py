@@ -50,14 +50,14 @@ class Strip(NamedTuple):
     rows: Sequence[StripRow]
 
 
-class Table(NamedTuple):
+class ValueTable(NamedTuple):
     """Values in columns. Each row is a name and then a cell for each heading, which may be empty."""
 
     headings: Sequence[str]
     rows: Sequence[Sequence[str]]
 
 
-class Step(NamedTuple):
+class StepLine(NamedTuple):
     """One step of the evidence of a failure."""
 
     when: str
@@ -65,14 +65,14 @@ class Step(NamedTuple):
     text: str
 
 
-class Note(NamedTuple):
+class NoteLine(NamedTuple):
     """Something that the user could not know, after a label of one word."""
 
     label: str
     text: str
 
 
-class Command(NamedTuple):
+class NextCommand(NamedTuple):
     """What to run next, after a label of one word."""
 
     label: str
@@ -88,13 +88,13 @@ class Screen:
     """At most two sentences: what happened to the data, and then to the clients."""
     gate: Sequence[GateLine] = ()
     strip: Strip | None = None
-    table: Table | None = None
-    steps: Sequence[Step] = ()
-    notes: Sequence[Note] = ()
+    table: ValueTable | None = None
+    steps: Sequence[StepLine] = ()
+    notes: Sequence[NoteLine] = ()
     """The most important first, because a terminal shows only three lines of them."""
-    commands: Sequence[Command] = ()
+    commands: Sequence[NextCommand] = ()
 
     @property
-    def main_notes(self) -> list[Note]:
+    def main_notes(self) -> list[NoteLine]:
         """The notes without those that only a whole report shows."""
         return [note for note in self.notes if note.label != DETAIL]

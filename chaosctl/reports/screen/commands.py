@@ -5,7 +5,7 @@ from chaosctl.recording.files.folder import EXPERIMENT_FILE
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.blame import Acquittal, blame_of
-from chaosctl.reports.screen.blocks import Command
+from chaosctl.reports.screen.blocks import NextCommand
 from chaosctl.reports.wording.commands import (
     decide_command,
     reproduce_command,
@@ -15,13 +15,13 @@ from chaosctl.reports.wording.commands import (
 )
 
 
-def commands_of(run: StoredRun) -> list[Command]:
+def commands_of(run: StoredRun) -> list[NextCommand]:
     """Return at most three commands, of which the last one shows the whole report."""
     commands = [
-        Command("Decide", _decide_command(run)),
-        Command("Repeat", reproduce_command(run)),
-        Command("Shrink", shrink_command(run) if _has_unknown_cause(run) else ""),
-        Command("More", f"chaosctl report {run_argument(run)}"),
+        NextCommand("Decide", _decide_command(run)),
+        NextCommand("Repeat", reproduce_command(run)),
+        NextCommand("Shrink", shrink_command(run) if _has_unknown_cause(run) else ""),
+        NextCommand("More", f"chaosctl report {run_argument(run)}"),
     ]
     return [command for command in commands if command.text]
 

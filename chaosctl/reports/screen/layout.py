@@ -14,14 +14,14 @@ from rich.text import Text
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import (
     STRIP_CELLS,
-    Command,
     GateLine,
     Headline,
-    Note,
+    NextCommand,
+    NoteLine,
     Screen,
-    Step,
+    StepLine,
     Strip,
-    Table,
+    ValueTable,
 )
 from chaosctl.reports.wording.formatting import glue_units, time_ticks
 from chaosctl.reports.wording.symbols import UNICODE, Symbols, symbols_for
@@ -173,12 +173,12 @@ def _style_of_share(share: float) -> str:
     return "yellow" if share else "bold red"
 
 
-def table_fits(table: Table) -> bool:
+def table_fits(table: ValueTable) -> bool:
     """Return whether no line of a table is wider than COLUMNS."""
     return all(line.cell_len <= COLUMNS for line in _table_lines(table, 0, UNICODE))
 
 
-def _table_lines(table: Table, name_width: int, symbols: Symbols) -> Iterator[Text]:
+def _table_lines(table: ValueTable, name_width: int, symbols: Symbols) -> Iterator[Text]:
     rows = [[symbols.spell(cell) for cell in row] for row in [["", *table.headings], *table.rows]]
     names, *columns = zip(*rows, strict=True)
     widths = [max(map(text_width, column)) for column in columns]
@@ -189,7 +189,7 @@ def _table_lines(table: Table, name_width: int, symbols: Symbols) -> Iterator[Te
         yield Text((INDENT + align_left(name, name_width) + GAP + cells).rstrip(), "" if number else "dim")
 
 
-def _step_lines(steps: Sequence[Step], symbols: Symbols, limit: int) -> Iterator[Text]:
+def _step_lines(steps: Sequence[StepLine], symbols: Symbols, limit: int) -> Iterator[Text]:
     width = max((text_width(step.when) for step in steps), default=0)
     for when, text in steps:
         yield from _labelled(Text(INDENT + align_right(when, width) + GAP, "dim"), text, symbols, limit)
@@ -199,7 +199,7 @@ def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator
     """Yield the first notes and the commands, whose labels share a column."""
     note_lines = sys.maxsize if is_whole else MAX_NOTE_LINES
     notes = screen.notes if is_whole else screen.main_notes[:note_lines]
-    entries: list[Note | Command] = [*notes, *screen.commands]
+    entries: list[NoteLine | NextCommand] = [*notes, *screen.commands]
     width = max((text_width(entry.label) for entry in entries), default=0)
     for note in notes:
         lines = _labelled(_margin(note.label, width), note.text, symbols, sys.maxsize)
@@ -210,7 +210,7 @@ def _last_lines(screen: Screen, symbols: Symbols, *, is_whole: bool) -> Iterator
     yield from command_lines(screen.commands, width)
 
 
-def command_lines(commands: Sequence[Command], label_width: int = 0) -> Iterator[Text]:
+def command_lines(commands: Sequence[NextCommand], label_width: int = 0) -> Iterator[Text]:
     """Yield the lines of commands, whose labels share a column of at least this width."""
     width = max([label_width, *(text_width(command.label) for command in commands)])
     for label, command in commands:

@@ -32,7 +32,7 @@ from chaosctl.reports.details.limits import (
     untested_notes,
 )
 from chaosctl.reports.details.rejections import rejections_note, undeclared_status_hints
-from chaosctl.reports.screen.blocks import DETAIL, Note
+from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.screen.commands import commands_of
 from chaosctl.reports.screen.trouble import node_problems, troubles_of
 from chaosctl.reports.screen.why import why_notes
@@ -48,7 +48,7 @@ REASON = re.compile(r", (?:because|so that) .*")
 """The end of a clause that says why chaosctl has adapted something."""
 
 
-def notes_of(run: StoredRun) -> list[Note]:
+def notes_of(run: StoredRun) -> list[NoteLine]:
     """Return all notes, the most important first."""
     recording, verdict = run.recording, run.verdict
     if verdict is None:
@@ -65,14 +65,14 @@ def notes_of(run: StoredRun) -> list[Note]:
     labels: dict[str, str] = {}
     for label, text in notes:
         labels.setdefault(text, label)
-    return sorted((Note(label, text) for text, label in labels.items()), key=lambda note: note.label == DETAIL)
+    return sorted((NoteLine(label, text) for text, label in labels.items()), key=lambda note: note.label == DETAIL)
 
 
-def _labelled(label: str, texts: Iterable[str]) -> list[Note]:
-    return [Note(label, printable(text, MAX_NOTE_CHARS)) for text in texts if text]
+def _labelled(label: str, texts: Iterable[str]) -> list[NoteLine]:
+    return [NoteLine(label, printable(text, MAX_NOTE_CHARS)) for text in texts if text]
 
 
-def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
+def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
     """Return what the answer and the gate leave out of the reasons for a verdict."""
     further_reasons = [reason for reason in verdict.reasons if reason not in verdict.why]
     if verdict.verdict is not Verdict.UNKNOWN:
@@ -86,7 +86,7 @@ def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
     return _labelled(DETAIL if is_settled else "Advice", [advice]) + _labelled("Trouble", further_reasons)
 
 
-def _adapted_notes(recording: Recording) -> list[Note]:
+def _adapted_notes(recording: Recording) -> list[NoteLine]:
     """Return one note with all that chaosctl has adapted. It has room for the reason only if there is one change."""
     clauses = list(_adaptations(recording))
     changes = clauses if len(clauses) == 1 else [REASON.sub("", clause) for clause in clauses]
@@ -119,7 +119,7 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         yield f"{quoted_names(cut_short)} cut short at {info.load_end_ns / NS_PER_S:.4g} s, because the run was over"
 
 
-def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[Note]:
+def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:
     """Return what limits a pass. No limit could undo a failure, and an unknown verdict claims nothing."""
     recording = run.recording
     if verdict.verdict is not Verdict.PASS:

@@ -32,7 +32,7 @@ from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
 from chaosctl.reports.details.blame import Acquittal, blame_of
-from chaosctl.reports.screen.blocks import Step
+from chaosctl.reports.screen.blocks import StepLine
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
 from chaosctl.reports.sequence.of_run import diagram_of
@@ -79,7 +79,7 @@ class _Reaction(IntEnum):
     EARLIER_EVENT = auto()
 
 
-def steps_of(run: StoredRun) -> list[Step]:
+def steps_of(run: StoredRun) -> list[StepLine]:
     """Return at most MAX_STEPS steps that lead to the gravest violation, in order, or none if no check has failed."""
     check = next(iter(failed_checks(run).values()), None)
     if check is None:
@@ -96,7 +96,7 @@ def steps_of(run: StoredRun) -> list[Step]:
     by_priority = [*ends, *faults[:2], *evidence, *reactions[:1], *faults, *reactions]
     chosen = list(dict.fromkeys(by_priority))[:MAX_STEPS]
     chosen.sort(key=lambda moment: (moment.time_ns, moment.place, evidence.index(moment) if moment in evidence else 0))
-    return [Step(_when(run, moment.time_ns), _fitted(printable(moment.text))) for moment in chosen]
+    return [StepLine(_when(run, moment.time_ns), _fitted(printable(moment.text))) for moment in chosen]
 
 
 def _when(run: StoredRun, time_ns: int) -> str:

@@ -11,14 +11,14 @@ failover-time                          0.18 s
 from chaosctl.analysis.facts.phases import ALL, BEFORE, FAULTS, Phases
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.reports.details.tables import overall_value
-from chaosctl.reports.screen.blocks import Table
+from chaosctl.reports.screen.blocks import ValueTable
 from chaosctl.reports.screen.values import PHASE_HEADINGS, measured_text
 from chaosctl.support.text import printable
 
 METRICS_BY_PHASE = ("availability", "latency-p50", "latency-p95")
 
 
-def table_of(run: StoredRun) -> Table | None:
+def table_of(run: StoredRun) -> ValueTable | None:
     """Return the table without its empty rows and columns, or None if nothing was measured."""
     phases = [ALL]
     if Phases.of(run.recording).faults:
@@ -30,7 +30,7 @@ def table_of(run: StoredRun) -> Table | None:
         cells = [_cell(run, name, phase) for phase in phases]
         if any(cells):
             rows.append([printable(name), *cells])
-    return Table([PHASE_HEADINGS[phase] for phase in phases], rows) if rows else None
+    return ValueTable([PHASE_HEADINGS[phase] for phase in phases], rows) if rows else None
 
 
 def _cell(run: StoredRun, metric: str, phase: str) -> str:

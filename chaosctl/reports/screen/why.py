@@ -35,7 +35,7 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.recording.recording import Recording, cached_per_recording
 from chaosctl.reports.details.anomalies import failed_checks, main_anomaly
 from chaosctl.reports.details.blame import blame_of
-from chaosctl.reports.screen.blocks import DETAIL, Note
+from chaosctl.reports.screen.blocks import DETAIL, NoteLine
 from chaosctl.reports.timeline.shown_outages import longest_outage
 from chaosctl.support.text import printable
 
@@ -50,17 +50,17 @@ MISSING_FSYNC: dict[Reversion, str] = {
 MAX_FILE_CALLS = 10
 
 
-def why_notes(run: StoredRun) -> list[Note]:
+def why_notes(run: StoredRun) -> list[NoteLine]:
     """Return what explains the run's failure or its longest outage, and the threshold that would accept its loss."""
     notes = []
     if failed_checks(run):
-        notes += [Note("Why", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
-        notes += [Note(DETAIL, text) for text in _last_file_calls(run)]
+        notes += [NoteLine("Why", f"The power cut {effect}.") for effect in _effects_of_power_cut(run)]
+        notes += [NoteLine(DETAIL, text) for text in _last_file_calls(run)]
     if DURABILITY in failed_checks(run) and not nodes_with_disk_loss(run.recording):  # That is no trade-off.
-        notes += [Note("Why", _why_lost(run.recording)), Note("Accept", _accepting_threshold(run))]
+        notes += [NoteLine("Why", _why_lost(run.recording)), NoteLine("Accept", _accepting_threshold(run))]
     if not main_anomaly(run):  # Below the steps, it would seem to explain the damage.
-        notes.append(Note("Why", _why_no_failover(run.recording)))
-    return [Note(label, printable(text)) for label, text in notes if text]
+        notes.append(NoteLine("Why", _why_no_failover(run.recording)))
+    return [NoteLine(label, printable(text)) for label, text in notes if text]
 
 
 # Lost writes.

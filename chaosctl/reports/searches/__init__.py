@@ -6,12 +6,11 @@ has the headline of those that print no screen.
 
 from typing import NamedTuple
 
-from chaosctl.reports.wording.formatting import as_expected_note
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import printable
 
 
-class Headline(NamedTuple):
+class VerdictLine(NamedTuple):
     """The first line of the report of a search.
 
         ✗ FAIL  two-phase-commit-explore  (expected pass)
@@ -30,8 +29,10 @@ class Headline(NamedTuple):
         return f"{self.label}  {self.subject}  {self.expectation}".rstrip()
 
 
-def search_headline(verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool) -> Headline:
+def search_headline(
+    verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool
+) -> VerdictLine:
     """Return the headline of a sweep or an exploration."""
     label = "! RUN ERROR" if verdict == "error" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
-    expectation = as_expected_note(verdict) if is_expected else f"expected {expected}"
-    return Headline(verdict, label, printable(experiment), f"({expectation})")
+    expectation = "as expected" if is_expected else f"expected {expected}"
+    return VerdictLine(verdict, label, printable(experiment), f"({expectation})")

@@ -24,14 +24,14 @@ from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen import layout
 from chaosctl.reports.screen.blocks import (
     STRIP_CELLS,
-    Command,
     GateLine,
     Headline,
-    Note,
+    NextCommand,
+    NoteLine,
     Screen,
     Strip,
     StripRow,
-    Table,
+    ValueTable,
 )
 from chaosctl.reports.searches.compare_answer import (
     CLIENT_METRICS,
@@ -85,8 +85,10 @@ def compare_screen(document: CompareDocument, *, has_size_limit: bool = True) ->
         answer=answer.text,
         gate=_numbered_gate(document, names) if is_numbered else _gate(document, names),
         table=_table(document, headings, rows, MAX_TABLE_ROWS),
-        notes=[Note(label, printable(text)) for label, text in _notes(document, headings, answer.contrasts)],
-        commands=[Command("More", printable(f"{document['folder']}/{DETAILS_FILE}"))] if "folder" in document else [],
+        notes=[NoteLine(label, printable(text)) for label, text in _notes(document, headings, answer.contrasts)],
+        commands=[NextCommand("More", printable(f"{document['folder']}/{DETAILS_FILE}"))]
+        if "folder" in document
+        else [],
     )
     strip = _strip(document, headings)
     for count in range(MAX_TABLE_ROWS, MIN_TABLE_ROWS - 1, -1):
@@ -243,7 +245,9 @@ def _differs(row: ComparedMetric) -> bool:
     return len(texts) > 1 and any(value["median"] for value in values.values())
 
 
-def _table(document: CompareDocument, names: Sequence[str], rows: list[ComparedMetric], count: int) -> Table | None:
+def _table(
+    document: CompareDocument, names: Sequence[str], rows: list[ComparedMetric], count: int
+) -> ValueTable | None:
     """Return up to `count` rows that fit, and at least the named metrics. If need be, a variant becomes a row."""
     order = [*ANOMALY_METRICS, *TABLE_METRICS, *(row["metric"] for row in rows)]
     named_count = len(document["named_metrics"])
@@ -252,9 +256,9 @@ def _table(document: CompareDocument, names: Sequence[str], rows: list[ComparedM
         shown = sorted(rows[:size], key=lambda row: (order.index(row["metric"]), row_label(row)))
         if not shown:
             return None
-        upright = Table(names, [[row_label(row), *_cells(row, document)] for row in shown])
+        upright = ValueTable(names, [[row_label(row), *_cells(row, document)] for row in shown])
         labels, *cells_by_variant = zip(*upright.rows, strict=True)
-        turned = Table(labels, [[name, *cells] for name, cells in zip(names, cells_by_variant, strict=True)])
+        turned = ValueTable(labels, [[name, *cells] for name, cells in zip(names, cells_by_variant, strict=True)])
         for table in (upright, turned):
             if layout.table_fits(table):
                 return table
@@ -272,45 +276,47 @@ def row_label(row: ComparedMetric) -> str:
 # The notes, and what the screen leaves out.
 
 
-def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[Note]:
+def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contrast]) -> Iterator[NoteLine]:
     for text in document["unexcused"]:
-        yield Note("Why", text)
+        yield NoteLine("Why", text)
     seeds, needed = document["seeds"], document["seeds_needed"]
     for name in document["named_metrics"]:
         if all(row["metric"] != name for row in document["metrics"]):
-            yield Note("Untested", f"No variant has measured {name}.")
+            yield NoteLine("Untested", f"No variant has measured {name}.")
     if seeds < needed and len(names) > 1:
         # With more seeds more metrics vary, and each of them is another test, which raises the number that we need.
-        yield Note("Seeds", f"With {count_text(seeds, 'seed')}, a difference may be luck. Use --seeds {needed + 2}.")
+        yield NoteLine(
+            "Seeds", f"With {count_text(seeds, 'seed')}, a difference may be luck. Use --seeds {needed + 2}."
+        )
     elif not all(contrast.is_proven for contrast in told):
-        yield Note("Seeds", "Too few runs have measured this difference, so it may be luck.")
+        yield NoteLine("Seeds", "Too few runs have measured this difference, so it may be luck.")
 
-    names_by_note: defaultdict[Note, list[str]] = defaultdict(list)
+    names_by_note: defaultdict[NoteLine, list[str]] = defaultdict(list)
     for name, column in zip(names, document["columns"], strict=True):
         for note in _column_notes(column, document):
             names_by_note[note].append(name)
     for (label, text), own in names_by_note.items():
-        yield Note(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
+        yield NoteLine(label, f"{'All variants' if len(own) == len(names) else ', '.join(own)}: {text}")
     if document["slowdown"] > 1:
-        yield Note("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
+        yield NoteLine("Adapted", f"All variants ran {document['slowdown']:g} times slower than real time.")
 
 
-def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[Note]:
+def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[NoteLine]:
     """Yield what makes the numbers of a variant mean something else than they seem to."""
     if column["disturbed"]:
-        yield Note("Trouble", f"a busy machine disturbed {column['disturbed']} of {document['seeds']} runs.")
+        yield NoteLine("Trouble", f"a busy machine disturbed {column['disturbed']} of {document['seeds']} runs.")
     if column["shared_timers"]:
-        yield Note(
+        yield NoteLine(
             "Adapted", f"the timers of the slowest variant, as with --set {' --set '.join(column['shared_timers'])}."
         )
     violated = {name for each in document["columns"] for name in each["violated"]}
     if unchecked := sorted(violated - {*column["checked"], *column["violated"]}):
-        yield Note("Untested", f"no result for {', '.join(unchecked)}.")
+        yield NoteLine("Untested", f"no result for {', '.join(unchecked)}.")
     if column["client_kind"] == "sticky" and any(each["client_kind"] == "failover" for each in document["columns"]):
-        yield Note("Clients", "sticky, and so never retry on another node.")
+        yield NoteLine("Clients", "sticky, and so never retry on another node.")
     if column["missed_step"]:  # Together, the finding and the advice would be too long to get a place.
         finding, _, advice = column["missed_step"].partition(", where ")
-        yield from (Note("Untested", f"{finding}."), Note("Advice", f"in those seeds, {advice}"))
+        yield from (NoteLine("Untested", f"{finding}."), NoteLine("Advice", f"in those seeds, {advice}"))
 
 
 def details_table(document: CompareDocument) -> list[list[str]]:

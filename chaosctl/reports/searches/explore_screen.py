@@ -19,7 +19,7 @@ from pathlib import Path
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.search_documents import SweepDocument
 from chaosctl.recording.files.stored_run import StoredRun
-from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen
+from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen
 from chaosctl.reports.screen.of_run import screen_of, subject_of
 from chaosctl.reports.searches import sweep_screen
 from chaosctl.reports.searches.search_screen import (
@@ -65,14 +65,14 @@ def found_run(document: SweepDocument, folder: Path) -> StoredRun | None:
 
 def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folder: Path, *, show_all: bool) -> Screen:
     found = f"after {counted(document['seeds'], 'run')}"
-    notes = [Note("Found", f"{found}, without running {OWN_FAULTS}" if document["skips_own_faults"] else found)]
+    notes = [NoteLine("Found", f"{found}, without running {OWN_FAULTS}" if document["skips_own_faults"] else found)]
     if shrunk := document.get("shrunk"):
         notes += shrunk_notes(shrunk, show_all=show_all)
         commands = shrunk_commands(shrunk)
     else:
         options = ["--simulate"] if document["runtime"] == "simulation" else []
-        notes += [Note("Note", printable(text)) for text in document["groups"][0]["details"]]
-        commands = [Command("Repeat", printable(rerun_command(document["groups"][0]["file"], *options)))]
+        notes += [NoteLine("Note", printable(text)) for text in document["groups"][0]["details"]]
+        commands = [NextCommand("Repeat", printable(rerun_command(document["groups"][0]["file"], *options)))]
     # Beside a bug, it does not matter what else was not tested.
     notes += [note for note in search.notes if show_all or note.label != "Note"]
     of_run = screen_of(run)
@@ -84,7 +84,7 @@ def _with_finding(search: Screen, document: SweepDocument, run: StoredRun, folde
     )
 
 
-def _longer_command(document: SweepDocument) -> Iterator[Command]:
+def _longer_command(document: SweepDocument) -> Iterator[NextCommand]:
     """Yield a search with more time, if that has more to try."""
     has_more = document["untried_single_faults"] or document["choices"] or document["runtime"] != "simulation"
     if has_more and document["wall_s"] < LONGER_MINUTES * 60 / 2 and not document["is_interrupted"]:
@@ -109,10 +109,10 @@ def _coverage_lines(document: SweepDocument) -> list[GateLine]:
     ]
 
 
-def _all_coverage(document: SweepDocument) -> Iterator[Note]:
-    yield from (Note("Coverage", printable(text)) for text in document["coverage"])
+def _all_coverage(document: SweepDocument) -> Iterator[NoteLine]:
+    yield from (NoteLine("Coverage", printable(text)) for text in document["coverage"])
     for key, values in document["choices"].items():
-        yield Note("Varied", printable(f"{key} = {' or '.join(dict.fromkeys(map(toml_text, values)))}"))
+        yield NoteLine("Varied", printable(f"{key} = {' or '.join(dict.fromkeys(map(toml_text, values)))}"))
     for kind, names in document["never_occurred"].items():
         if names:
-            yield Note("Untested", printable(f"These {kind} never occurred: {', '.join(names)}", limit=2000))
+            yield NoteLine("Untested", printable(f"These {kind} never occurred: {', '.join(names)}", limit=2000))

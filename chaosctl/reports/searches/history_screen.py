@@ -17,7 +17,7 @@ A history has no folder for `chaosctl report`, so this screen has all its eviden
 from chaosctl.analysis.importing.checking import CheckedHistory
 from chaosctl.recording.files.verdict_document import Counterexample, Verdict
 from chaosctl.reports.screen.answer import first_clause
-from chaosctl.reports.screen.blocks import GateLine, Headline, Note, Screen, Step, Table
+from chaosctl.reports.screen.blocks import GateLine, Headline, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.support.text import printable, printable_json
 
 MAX_ARGUMENT_CHARS = 40
@@ -35,7 +35,7 @@ def history_screen(history: CheckedHistory) -> Screen:
     for name, check in history.checks.items():
         gate.append(GateLine(check.result, name, words[verdict] if check is main else printable(check.why)))
         if check.result is not Verdict.PASS:
-            steps += [Step("", printable(each.text)) for each in check.evidence]
+            steps += [StepLine("", printable(each.text)) for each in check.evidence]
     notes = [main.why.partition(". ")[2], *history.notes]
     if steps and not history.has_times:
         notes.append("The rows have no times, so chaosctl counts one millisecond per row.")
@@ -46,11 +46,11 @@ def history_screen(history: CheckedHistory) -> Screen:
         gate=gate,
         table=_valid_order(history, main.contradiction) if main.contradiction else None,
         steps=steps,
-        notes=[Note("Note", printable(text)) for text in notes if text],
+        notes=[NoteLine("Note", printable(text)) for text in notes if text],
     )
 
 
-def _valid_order(history: CheckedHistory, contradiction: Counterexample) -> Table | None:
+def _valid_order(history: CheckedHistory, contradiction: Counterexample) -> ValueTable | None:
     """Return the last operations of the longest valid order, each with the resulting state."""
     operations = {row.index: row for row in history.recording.operations}
     rows = []
@@ -60,4 +60,4 @@ def _valid_order(history: CheckedHistory, contradiction: Counterexample) -> Tabl
         rows.append(
             [printable(cell) for cell in (row.client or f"process {row.process}", row.f + argument, step.state)]
         )
-    return Table(("end of the longest valid order", "leaves"), rows) if rows else None
+    return ValueTable(("end of the longest valid order", "leaves"), rows) if rows else None

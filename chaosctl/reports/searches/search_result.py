@@ -16,7 +16,7 @@ from chaosctl.support.registry import load
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-    from chaosctl.reports.searches import Headline
+    from chaosctl.reports.searches import VerdictLine
 
 
 class SearchResult(Protocol):
@@ -27,7 +27,7 @@ class SearchResult(Protocol):
     exit_code: int
     why: str
 
-    def headline(self) -> "Headline": ...
+    def headline(self) -> "VerdictLine": ...
 
     def text(self, symbols: Symbols, width: int, *, show_all: bool) -> str: ...
 

@@ -11,7 +11,7 @@ from chaosctl.recording.files.run_lookup import runs_of
 from chaosctl.recording.files.search_documents import SweepDocument, VerifyDocument
 from chaosctl.recording.files.stored_run import StoredRun, read_run
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import Command, GateLine, Headline
+from chaosctl.reports.screen.blocks import GateLine, Headline, NextCommand
 from chaosctl.reports.wording.commands import DEFAULT_RESULTS
 from chaosctl.support.errors import ExitCode
 from chaosctl.support.text import plural, printable, shell_argument
@@ -41,16 +41,16 @@ def kept_run(folder: Path, recorded_path: str) -> StoredRun | None:
     return read_run(run) if run in runs_of(folder) else None
 
 
-def report_command(folder: Path, *options: str) -> Command:
+def report_command(folder: Path, *options: str) -> NextCommand:
     """Return the command that shows the newest search of an experiment."""
     name = folder.name if folder.parent == DEFAULT_RESULTS else folder
-    return Command("More", " ".join(["chaosctl report", *options, printable(shell_argument(name))]))
+    return NextCommand("More", " ".join(["chaosctl report", *options, printable(shell_argument(name))]))
 
 
-def experiment_command(label: str, document: SweepDocument, *words: object) -> Command:
+def experiment_command(label: str, document: SweepDocument, *words: object) -> NextCommand:
     """Return a command for the experiment of a search, with the same settings."""
     arguments = map(shell_argument, [*words, *document.get("arguments", ())])
-    return Command(label, printable(f"chaosctl {' '.join(arguments)}", limit=2000))
+    return NextCommand(label, printable(f"chaosctl {' '.join(arguments)}", limit=2000))
 
 
 def counted(count: int, noun: str) -> str:

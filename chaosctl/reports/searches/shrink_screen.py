@@ -15,7 +15,7 @@ from chaosctl.recording.files.search_documents import RunSize, ShrinkDocument
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.answer import first_clause
-from chaosctl.reports.screen.blocks import Command, GateLine, Headline, Note, Screen, Step
+from chaosctl.reports.screen.blocks import GateLine, Headline, NextCommand, NoteLine, Screen, StepLine
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.search_screen import counted, labelled, report_command
 from chaosctl.reports.wording.commands import rerun_command
@@ -41,33 +41,33 @@ def shrink_screen(document: ShrinkDocument, run: StoredRun | None, *, show_all: 
         headline=headline._replace(subject=["real processes"]),
         answer=printable(answer),
         gate=[*violated, *labelled("faults left", document["faults"] or ["none"])],
-        steps=[Step("", printable(text)) for text in document["evidence"]],
+        steps=[StepLine("", printable(text)) for text in document["evidence"]],
         notes=notes,
         commands=shrunk_commands(document),
     )
 
 
-def shrunk_notes(document: ShrinkDocument, *, show_all: bool) -> Iterator[Note]:
+def shrunk_notes(document: ShrinkDocument, *, show_all: bool) -> Iterator[NoteLine]:
     """Yield how small the run has become. `show_all` adds how its file differs from the original."""
     if "after" in document:
         before, after = _size_text(document["before"]), _size_text(document["after"])
-        yield Note("Size", after if before == after else f"{after}, shrunk from {before}")
+        yield NoteLine("Size", after if before == after else f"{after}, shrunk from {before}")
     if document["is_cut_short"]:
-        yield Note("Stopped", "Shrinking ended early, so a smaller run may exist.")
+        yield NoteLine("Stopped", "Shrinking ended early, so a smaller run may exist.")
     if show_all:
-        yield Note("Work", f"Shrinking took {counted(document['runs'], 'run')}.")
+        yield NoteLine("Work", f"Shrinking took {counted(document['runs'], 'run')}.")
         for name, entries in document["removed"].items():
-            yield from (Note("Removed", printable(f"from {name}: {entry}")) for entry in entries)
+            yield from (NoteLine("Removed", printable(f"from {name}: {entry}")) for entry in entries)
         for key, values in document["lowered"].items():
-            yield Note("Changed", printable(f"{key}: {values['before']} -> {values['after']}"))
+            yield NoteLine("Changed", printable(f"{key}: {values['before']} -> {values['after']}"))
 
 
-def shrunk_commands(document: ShrinkDocument) -> list[Command]:
+def shrunk_commands(document: ShrinkDocument) -> list[NextCommand]:
     """Return the command that runs the file. It is a test only if a correct system passes it."""
     command = rerun_command(document["file"], *(["--simulate"] if "run" in document else []))
-    commands = [Command("Test" if document.get("is_regression_test") else "Repeat", printable(command))]
+    commands = [NextCommand("Test" if document.get("is_regression_test") else "Repeat", printable(command))]
     if document["is_cut_short"]:
-        commands.append(Command("Shrink", printable(f"chaosctl shrink {shell_argument(document['file'])}")))
+        commands.append(NextCommand("Shrink", printable(f"chaosctl shrink {shell_argument(document['file'])}")))
     return commands
 
 

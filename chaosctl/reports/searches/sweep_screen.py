@@ -29,7 +29,7 @@ from chaosctl.recording.files.search_documents import SeedGroup, SweepDocument, 
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.details.anomalies import main_anomaly
 from chaosctl.reports.screen.answer import data_clause, first_clause
-from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen, Step, Table
+from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.gate import NO_THRESHOLDS
 from chaosctl.reports.screen.table import METRICS_BY_PHASE
 from chaosctl.reports.screen.values import NOT_MEASURED
@@ -171,16 +171,16 @@ def _worst_value(document: SweepDocument, threshold: SweptThreshold) -> str:
 # The table.
 
 
-def _table(document: SweepDocument) -> Table | None:
+def _table(document: SweepDocument) -> ValueTable | None:
     rows = []
     for metric in dict.fromkeys([*_damage_metrics(document), *METRICS_BY_PHASE, "downtime", *document["highlight"]]):
         if spread := document["metrics"].get(f"{metric}/all"):
             cells = [_cell(document, f"{metric}/all", quantile) for quantile in _best_to_worst(spread)]
             rows.append([printable(metric), *cells])
-    return Table(("best", "median", "worst"), rows) if rows else None
+    return ValueTable(("best", "median", "worst"), rows) if rows else None
 
 
-def _whole_table(document: SweepDocument) -> Table | None:
+def _whole_table(document: SweepDocument) -> ValueTable | None:
     """Return every metric of the whole run, and of each side of a partition."""
     rows = []
     for key in document["metrics"]:
@@ -188,7 +188,7 @@ def _whole_table(document: SweepDocument) -> Table | None:
         is_total = phase == "all" and len(slices) == (1 if metric == "operations" else 0)  # Those are by outcome.
         if is_total or (phase == "faults" and slices in (("majority",), ("minority",))):
             rows.append([printable(" ".join([metric, *slices])), *(_cell(document, key, each) for each in QUANTILES)])
-    return Table(QUANTILES, rows) if rows else None
+    return ValueTable(QUANTILES, rows) if rows else None
 
 
 def _damage_metrics(document: SweepDocument) -> list[str]:
@@ -215,49 +215,49 @@ def _number(document: SweepDocument, metric: str, unit: str, bounds: list[float]
 # The last lines.
 
 
-def error_steps(document: SweepDocument) -> list[Step]:
+def error_steps(document: SweepDocument) -> list[StepLine]:
     """Return the text of the commonest run error, as far as the answer does not have it. It may quote a log."""
     if not document["errors"]:
         return []
     problem, *log = document["errors"][0]["why"].split("\n")
-    return [Step("", printable(line)) for line in [problem.partition(". ")[2], *log[-MAX_LOG_LINES:]] if line]
+    return [StepLine("", printable(line)) for line in [problem.partition(". ")[2], *log[-MAX_LOG_LINES:]] if line]
 
 
-def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[Note]:
+def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLine]:
     """Yield the notes that `sweep` and `explore` share. `show_all` adds each group of runs that did not pass."""
     if document["failed"]:
-        yield from (Note("Trouble", printable(text)) for text in document.get("unexcused", ()))
+        yield from (NoteLine("Trouble", printable(text)) for text in document.get("unexcused", ()))
     if document["is_interrupted"] and document["runtime"] == "simulation":
-        yield Note("Resume", "Run the same command again.")
-    yield from (Note("Note", printable(text)) for text in document["notes"])
+        yield NoteLine("Resume", "Run the same command again.")
+    yield from (NoteLine("Note", printable(text)) for text in document["notes"])
     if not show_all:
         return
     groups = {"Failed": document["groups"], "Error": _errors(document), "Unknown": document["unknown"]}
     for label, of_label in groups.items():
         for group in of_label:
             which = group["fault"] or f"seed {listed([str(seed) for seed in group['seeds']])}"
-            yield Note(label, printable(f"{which}: {group['why']} {group['run']}", limit=2000))
+            yield NoteLine(label, printable(f"{which}: {group['why']} {group['run']}", limit=2000))
     for threshold in document["thresholds"]:
         if threshold["seed"] is not None:
-            yield Note("Worst", f"seed {threshold['seed']} for {threshold_line(document, threshold).name}")
+            yield NoteLine("Worst", f"seed {threshold['seed']} for {threshold_line(document, threshold).name}")
     faults = ", ".join(f"{kind} {count:,}" for kind, count in document["faults"].items())
-    yield Note("Faults", printable(f"These had an effect: {faults or 'none'}."))
+    yield NoteLine("Faults", printable(f"These had an effect: {faults or 'none'}."))
     work = f"Seeds from {document['first_seed']} took {document['wall_s']:,.0f} s"
     resumed = counted(document["earlier"], "resumed run")
-    yield Note("Work", f"{work}, with {resumed} and {counted(document['leader_changes'], 'leader change')}.")
+    yield NoteLine("Work", f"{work}, with {resumed} and {counted(document['leader_changes'], 'leader change')}.")
 
 
-def _notes_on_seeds(document: SweepDocument) -> Iterator[Note]:
+def _notes_on_seeds(document: SweepDocument) -> Iterator[NoteLine]:
     if bounds := document["rate_between"]:
-        yield Note("Rate", f"With 95 % confidence, {bounds_text(bounds, 'share')} of all runs fail.")
+        yield NoteLine("Rate", f"With 95 % confidence, {bounds_text(bounds, 'share')} of all runs fail.")
     if bound := document["rate_below"]:
         seeds = counted(document["passed"], "seed")
-        yield Note("Untested", f"{seeds} can miss a failure that hits 1 run in {math.ceil(1 / bound):,}.")
+        yield NoteLine("Untested", f"{seeds} can miss a failure that hits 1 run in {math.ceil(1 / bound):,}.")
     if document["choices"]:
-        yield Note("Untested", "The table [swarm] of the file needs `chaosctl explore`.")
+        yield NoteLine("Untested", "The table [swarm] of the file needs `chaosctl explore`.")
 
 
-def worst_command(document: SweepDocument) -> Iterator[Command]:
+def worst_command(document: SweepDocument) -> Iterator[NextCommand]:
     """Yield the command for the seed that the answer tells, or else for the worst one."""
     group = next(iter(_errors(document) or document["groups"] or document["unknown"]), document["worst"])
     if group is None:
@@ -269,7 +269,7 @@ def worst_command(document: SweepDocument) -> Iterator[Command]:
     if document["runtime"] == "simulation" and not document["swarm"]:
         yield experiment_command(label, document, "run", "--simulate", "--seed", seed)
     elif group["run"]:  # A seed alone repeats neither a run on processes nor one of `explore`.
-        yield Command(f"Seed {group['seeds'][0]}", printable(f"chaosctl report {shell_argument(group['run'])}"))
+        yield NextCommand(f"Seed {group['seeds'][0]}", printable(f"chaosctl report {shell_argument(group['run'])}"))
 
 
 def _errors(document: SweepDocument) -> list[SeedGroup]:

@@ -22,7 +22,7 @@ from pathlib import Path
 from chaosctl.recording.files.search_documents import VerifyDocument, Violation
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.screen.blocks import Command, GateLine, Note, Screen, Step, Table
+from chaosctl.reports.screen.blocks import GateLine, NextCommand, NoteLine, Screen, StepLine, ValueTable
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.reports.searches.explore_screen import explore_screen, found_run
 from chaosctl.reports.searches.search_screen import (
@@ -49,11 +49,11 @@ def verify_screen(document: VerifyDocument, folder: Path, *, show_all: bool = Fa
         return replace(explore_screen(swarm, folder, show_all=show_all), headline=headline)
 
     sentences = re.split(r"(?<=\.) ", printable(document["why"], limit=1000), maxsplit=2)
-    answer, notes = " ".join(sentences[:2]), [Note("Note", rest) for rest in sentences[2:]]
+    answer, notes = " ".join(sentences[:2]), [NoteLine("Note", rest) for rest in sentences[2:]]
     if run:
         answer, notes = screen_of(run).answer, []
     if document["is_memory_full"]:
-        notes.append(Note("Stopped", "The search reached the limit of --memory."))
+        notes.append(NoteLine("Stopped", "The search reached the limit of --memory."))
     if show_all:
         notes += _coverage_notes(document)
     screen = Screen(headline=headline, answer=answer, notes=notes)
@@ -74,8 +74,8 @@ def proving_run(document: VerifyDocument, folder: Path) -> StoredRun | None:
 
 def _with_violation(screen: Screen, violation: Violation, verdict: Verdict, folder: Path) -> Screen:
     gate = [GateLine(verdict, printable(name), "violated") for name in violation["violates"]]
-    replay = Command("Repeat", printable(f"chaosctl replay {shell_argument(violation['run'])}"))
-    notes = [Note("Why", printable(violation["why"], limit=1000)), *screen.notes]
+    replay = NextCommand("Repeat", printable(f"chaosctl replay {shell_argument(violation['run'])}"))
+    notes = [NoteLine("Why", printable(violation["why"], limit=1000)), *screen.notes]
     steps = list(violation_steps(violation))
     # The report of the search includes that of its run only if that run proves a bug.
     more = report_command(folder if verdict is Verdict.FAIL else Path(violation["run"]))
@@ -89,13 +89,13 @@ def _with_bounds(screen: Screen, document: VerifyDocument, folder: Path, *, show
     notes = list(screen.notes)
     if toml := document.get("table"):
         table = table if show_all else None
-        steps += [Step("", escape_controls(line)) for line in toml.splitlines()]
-        notes.insert(0, Note("Decide", "If these bounds are enough for you, add them to the file."))
+        steps += [StepLine("", escape_controls(line)) for line in toml.splitlines()]
+        notes.insert(0, NoteLine("Decide", "If these bounds are enough for you, add them to the file."))
     commands = [report_command(folder, "--all")]
     return replace(screen, gate=list(_gate(document)), table=table, steps=steps, notes=notes, commands=commands)
 
 
-def violation_steps(violation: Violation) -> Iterator[Step]:
+def violation_steps(violation: Violation) -> Iterator[StepLine]:
     """Yield the number of each step, and a sentence such as "n2 receives vote from n1: term 2"."""
     changes = dict(enumerate(violation.get("changes", ()), 1))
     for number, (step, is_duplicate) in enumerate(with_duplicates_marked(violation["steps"]), 1):
@@ -107,9 +107,9 @@ def violation_steps(violation: Violation) -> Iterator[Step]:
             text += f": {printable(', '.join(fields))}"
         if ending := ending_words(step):
             text += f"; then it {ending}"
-        yield Step(str(number), escape_controls(text))
+        yield StepLine(str(number), escape_controls(text))
         if changes.get(number):
-            yield Step("", printable(f"so {changes[number]}"))
+            yield StepLine("", printable(f"so {changes[number]}"))
 
 
 def _gate(document: VerifyDocument) -> Iterator[GateLine]:
@@ -122,21 +122,21 @@ def _gate(document: VerifyDocument) -> Iterator[GateLine]:
     yield GateLine(None, "not varied", f"{len(document['held_fixed'])} things, which the whole report lists")
 
 
-def _bounds_table(document: VerifyDocument, *, show_all: bool) -> Table | None:
+def _bounds_table(document: VerifyDocument, *, show_all: bool) -> ValueTable | None:
     finished: list[dict[str, object]] = [dict(each) for each in document["finished"][0 if show_all else -MAX_BOUNDS :]]
     if not finished:
         return None
     rows = [[name, *(f"{bounds[name]:,}" for bounds in finished)] for name in finished[0]]
-    return Table(["bounds"] * len(finished), rows)
+    return ValueTable(["bounds"] * len(finished), rows)
 
 
-def _coverage_notes(document: VerifyDocument) -> Iterator[Note]:
+def _coverage_notes(document: VerifyDocument) -> Iterator[NoteLine]:
     count = max((bounds["operations"] for bounds in document["finished"]), default=0)
-    yield from (Note("Request", printable(text)) for text in document["script"][:count])
-    yield Note("Checked", printable(", ".join(document["compared"] + document["invariants"]) or "nothing"))
-    yield from (Note("Untested", printable(f"{check} {why}.")) for check, why in document["undecided"].items())
-    yield from (Note("Assumed", printable(text)) for text in document["held_fixed"])
-    yield Note("Searched", f"{counted(document['states'], 'state')} in {document['wall_s']:.1f} s")
+    yield from (NoteLine("Request", printable(text)) for text in document["script"][:count])
+    yield NoteLine("Checked", printable(", ".join(document["compared"] + document["invariants"]) or "nothing"))
+    yield from (NoteLine("Untested", printable(f"{check} {why}.")) for check, why in document["undecided"].items())
+    yield from (NoteLine("Assumed", printable(text)) for text in document["held_fixed"])
+    yield NoteLine("Searched", f"{counted(document['states'], 'state')} in {document['wall_s']:.1f} s")
     if swarm := document["swarm"]:
-        yield Note("Swarm", f"{swarm['failed']:,} of {counted(swarm['seeds'], 'random run')} failed.")
+        yield NoteLine("Swarm", f"{swarm['failed']:,} of {counted(swarm['seeds'], 'random run')} failed.")
         yield from notes_on_runs(swarm, show_all=True)

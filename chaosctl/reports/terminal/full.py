@@ -28,7 +28,7 @@ from chaosctl.reports.details.failed_requests import failed_requests_tables
 from chaosctl.reports.details.incidents import check_groups
 from chaosctl.reports.details.log_quotes import quoted_lines
 from chaosctl.reports.details.logs import merged_logs
-from chaosctl.reports.screen.blocks import Command, Screen
+from chaosctl.reports.screen.blocks import NextCommand, Screen
 from chaosctl.reports.screen.layout import STYLES, command_lines, print_screen
 from chaosctl.reports.sequence.of_run import diagram_of, trace_of
 from chaosctl.reports.terminal import parts
@@ -173,9 +173,9 @@ def _logs(run: StoredRun) -> Section:
     return section
 
 
-def _commands(run: StoredRun, screen: Screen, *, show_all: bool) -> list[Command]:
+def _commands(run: StoredRun, screen: Screen, *, show_all: bool) -> list[NextCommand]:
     """Return the commands of the screen, in which the other views of the run replace this report."""
     commands = [command for command in screen.commands if not command.text.startswith("chaosctl report")]
     if not show_all:
-        commands.append(Command("More", f"chaosctl report --all {run_argument(run)}"))
-    return [*commands, Command("Page", f"chaosctl report --html {run_argument(run)}")]
+        commands.append(NextCommand("More", f"chaosctl report --all {run_argument(run)}"))
+    return [*commands, NextCommand("Page", f"chaosctl report --html {run_argument(run)}")]

@@ -24,9 +24,6 @@ from chaosctl.reports.wording.formatting import glue_units, join_nonempty, time_
 from chaosctl.reports.wording.symbols import Symbols
 from chaosctl.support.text import align_left, align_right, printable, text_width, wrap_words
 
-VERDICT_STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "error": "bold red"}
-"""The Rich style of each verdict. A run has "error" if it ended without one."""
-
 # Widths, in characters.
 INDENT = 2
 COLUMN_SPACING = 2

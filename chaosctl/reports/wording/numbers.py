@@ -49,6 +49,12 @@ def median_text(median: float, unit: str, upper_bound: float, limits: Collection
     return value_text(median, unit, limits)
 
 
+def limit_text(limit: float, unit: str) -> str:
+    """Return a limit with all its digits."""
+    number = limit * 100 if unit == "share" else limit
+    return _with_unit(f"{number:.10g}", unit)  # This drops the rounding error of the multiplication.
+
+
 def _digits(value: float, unit: str, limits: Collection[float], rounding: Rounding) -> str:
     """Return the fewest digits from the usual number on that compare with 0 and each limit as the value does."""
     scale = 100 if unit == "share" else 1

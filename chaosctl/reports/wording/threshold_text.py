@@ -1,8 +1,12 @@
 """The name of a threshold in every report, which is its condition, such as "availability >= 90% during faults"."""
 
+import re
+
 from chaosctl.experiment.model import SIDES
+from chaosctl.experiment.short_forms import THRESHOLD_SYNTAX
 from chaosctl.recording.files.verdict_document import ThresholdResult
-from chaosctl.reports.wording.formatting import PHASE_LABELS, format_limit, join_nonempty
+from chaosctl.reports.wording.formatting import PHASE_LABELS, join_nonempty
+from chaosctl.reports.wording.numbers import limit_text
 from chaosctl.support.text import printable
 
 
@@ -10,13 +14,23 @@ def threshold_text(threshold: ThresholdResult, unit: str) -> str:
     """Return a threshold as the user wrote it. If that was a table, return the string that means the same."""
     if threshold.text:
         return printable(threshold.text)
-    low, high = (_limit_text(limit, unit) for limit in (threshold.min, threshold.max))
+    low, high = (_compact_limit(limit, unit) for limit in (threshold.min, threshold.max))
     or_equal = "" if threshold.strict else "="
     if low == high:
         comparison = f"== {low}"
     else:
         comparison = join_nonempty(" and ", low and f">{or_equal} {low}", high and f"<{or_equal} {high}")
     return printable(join_nonempty(" ", threshold.metric, comparison, scope_text(threshold)))
+
+
+def missed_limit_text(threshold: ThresholdResult, unit: str) -> str:
+    """Return the limit that a threshold has missed, in the unit in which the user wrote it."""
+    if written := re.match(THRESHOLD_SYNTAX, threshold.text):
+        _metric, _operator, limit, *_scope = written.groups()
+        return re.sub(r"(?<=\d)(?=[a-z%])", " ", limit)
+    if threshold.max is None or (threshold.min is not None and (threshold.value or 0) <= threshold.min):
+        return limit_text(threshold.min or 0, unit)
+    return limit_text(threshold.max, unit)
 
 
 def scope_text(threshold: ThresholdResult) -> str:
@@ -33,5 +47,5 @@ def scope_text(threshold: ThresholdResult) -> str:
     return " ".join(words)
 
 
-def _limit_text(limit: float | None, unit: str) -> str:
-    return "" if limit is None else format_limit(limit, unit).replace(" ", "")
+def _compact_limit(limit: float | None, unit: str) -> str:
+    return "" if limit is None else limit_text(limit, unit).replace(" ", "")

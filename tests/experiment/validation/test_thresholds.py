@@ -5,7 +5,8 @@ import pytest
 from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.wording.formatting import PHASE_LABELS, format_limit, slice_label
+from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
+from chaosctl.reports.wording.numbers import limit_text
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.support.errors import BadInput
 
@@ -97,7 +98,7 @@ def load_text(threshold):
 @pytest.mark.parametrize("phase", ["before", "faults", "after"])
 @pytest.mark.parametrize("metric", ["availability", "convergence-time", "latency-p99", "throughput", "lost-writes"])
 def test_bound_and_phase_can_be_written_as_reports_print_them(metric, phase):
-    text = f"{metric} >= {format_limit(0.5, catalogue().metric_unit(metric))} {PHASE_LABELS[phase]}"
+    text = f"{metric} >= {limit_text(0.5, catalogue().metric_unit(metric))} {PHASE_LABELS[phase]}"
     assert load_text(text) == {"metric": metric, "phase": phase, "min": 0.5}
 
 

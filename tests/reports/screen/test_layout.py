@@ -11,15 +11,15 @@ from rich.console import Console
 from chaosctl.recording.files.verdict_document import Verdict
 from chaosctl.reports.screen.blocks import (
     STRIP_CELLS,
-    Command,
     GateLine,
     Headline,
-    Note,
+    NextCommand,
+    NoteLine,
     Screen,
-    Step,
+    StepLine,
     Strip,
     StripRow,
-    Table,
+    ValueTable,
 )
 from chaosctl.reports.screen.layout import print_screen, screen_text
 from chaosctl.reports.wording.symbols import ASCII, UNICODE, symbols_for
@@ -43,10 +43,10 @@ def screen_with(text, name="name"):
         strip=Strip(
             10**9, [StripRow("fault", f"STRIP {text}", [1] * STRIP_CELLS), StripRow("requests", name, [0, 0.5, 1] * 16)]
         ),
-        table=Table(["before", "faults"], [["TABLE", "1–2 s", "≥ 3 ms"]]),
-        steps=[Step("1.000 s", f"STEP {text}")],
-        notes=[Note("NOTE", f"{number} {text}") for number in range(5)],
-        commands=[Command("COMMAND", "chaosctl report name")],
+        table=ValueTable(["before", "faults"], [["TABLE", "1–2 s", "≥ 3 ms"]]),
+        steps=[StepLine("1.000 s", f"STEP {text}")],
+        notes=[NoteLine("NOTE", f"{number} {text}") for number in range(5)],
+        commands=[NextCommand("COMMAND", "chaosctl report name")],
     )
 
 
@@ -96,6 +96,6 @@ def test_symbols_follow_the_encoding(encoding, symbols):
 @example(["x" * 50, "a' --b 'c d"])
 def test_a_shell_reads_a_broken_command_as_the_same_words(arguments):
     words = ["chaosctl", *arguments]
-    screen = Screen(headline=Headline(None, "", ""), answer="", commands=[Command("Repeat", shlex.join(words))])
+    screen = Screen(headline=Headline(None, "", ""), answer="", commands=[NextCommand("Repeat", shlex.join(words))])
     command = screen_text(screen).partition("Repeat")[2]
     assert shlex.split(command.replace("\\\n", "")) == words
