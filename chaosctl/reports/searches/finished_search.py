@@ -1,7 +1,7 @@
 """The document of a `sweep`, `explore` or `verify`, with what every format needs to show it."""
 
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from chaosctl.recording.files.folder import read_json, safe_join, validate_json
 from chaosctl.recording.files.run_lookup import runs_of
@@ -27,28 +27,37 @@ class FinishedSearch(NamedTuple):
         return cls(validate_json(file, read_json(file), SweepDocument), file.parent.parent)
 
     def screen(self, *, show_all: bool = False) -> Screen:
-        if "states" in self.document:
-            return verify_screen(self.document, self.folder, show_all=show_all)
-        build = explore_screen if self.document["swarm"] else sweep_screen
-        return build(self.document, self.folder, show_all=show_all)
+        if verification := self._verification:
+            return verify_screen(verification, self.folder, show_all=show_all)
+        build = explore_screen if self._sweep["swarm"] else sweep_screen
+        return build(self._sweep, self.folder, show_all=show_all)
 
     def told_run(self) -> StoredRun | None:
         """Return the failed run that the screen tells in place of the search. A sweep has none."""
-        if "states" in self.document:
-            return proving_run(self.document, self.folder)
-        return found_run(self.document, self.folder) if self.document["swarm"] else None
+        if verification := self._verification:
+            return proving_run(verification, self.folder)
+        return found_run(self._sweep, self.folder) if self._sweep["swarm"] else None
 
     def kept_runs(self) -> list[Path]:
         """Return the folders of the runs that are worth a page, as far as they still exist."""
-        if "states" in self.document:
-            sweep = self.document["swarm"]
-            paths = [violation["run"]] if (violation := self.document["counterexample"]) else []
+        if verification := self._verification:
+            sweep = verification["swarm"]
+            paths = [violation["run"]] if (violation := verification["counterexample"]) else []
         else:
-            sweep = self.document
+            sweep = self._sweep
             paths = [each["run"] for each in (sweep.get("shrunk"), sweep["worst"]) if each]
         paths += [group["run"] for group in sweep["groups"]] if sweep else []
         names = {Path(path).name for path in paths}
         return [run for run in runs_of(self.folder) if run.name in names]
+
+    @property
+    def _verification(self) -> VerifyDocument | None:
+        return cast("VerifyDocument", self.document) if "states" in self.document else None
+
+    @property
+    def _sweep(self) -> SweepDocument:
+        assert self._verification is None, "only `sweep` and `explore` write this document"
+        return cast("SweepDocument", self.document)
 
 
 def newest_search(folder: Path) -> FinishedSearch | None:

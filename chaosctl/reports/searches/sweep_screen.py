@@ -232,8 +232,8 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
     yield from (NoteLine("Note", printable(text)) for text in document["notes"])
     if not show_all:
         return
-    groups = {"Failed": document["groups"], "Error": _errors(document), "Unknown": document["unknown"]}
-    for label, of_label in groups.items():
+    groups = (("Failed", document["groups"]), ("Error", _errors(document)), ("Unknown", document["unknown"]))
+    for label, of_label in groups:
         for group in of_label:
             which = group["fault"] or f"seed {listed([str(seed) for seed in group['seeds']])}"
             yield NoteLine(label, printable(f"{which}: {group['why']} {group['run']}", limit=2000))
