@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.facts.drains import drains_of
-from chaosctl.analysis.facts.leadership import leader_at, terms_of
 from chaosctl.analysis.facts.phases import ALL, FAULTS, FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
@@ -39,6 +38,7 @@ from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.screen.strip import has_many_faults
 from chaosctl.reports.screen.values import NOT_MEASURED, measured_text
+from chaosctl.reports.timeline.facts import roles_at
 from chaosctl.reports.timeline.outage_words import outage_text
 from chaosctl.reports.timeline.shown_outages import (
     counted_outages,
@@ -101,7 +101,8 @@ def first_clause(text: str) -> str:
 
 
 def _sentence(recording: Recording, clause: str) -> str:
-    if clause.startswith(recording.info.nodes):  # "n2" must not become "N2".
+    first_word = clause.partition(" ")[0]
+    if clause.startswith(recording.info.nodes) or "." in first_word:  # The name of a node or a file keeps its case.
         return f"{clause}."
     return f"{clause[:1].upper()}{clause[1:]}."
 
@@ -140,8 +141,9 @@ def _first_failed(run: StoredRun, *, is_about_data: bool) -> str:
 
 def _with_cause(recording: Recording, fault: FaultPeriod, outcome: str) -> str:
     """Tell the fault before its outcome, or only name it if the sentence would not fit on a line."""
-    leader = leader_at(terms_of(recording), fault.start_ns)
-    event = past_fault_clause(fault.row, recording.info.nodes, {leader.node: "leader"} if leader else {})
+    roles = roles_at(recording, fault.row, fault.start_ns)
+    leaders = {node: "leader" for node, role in roles.items() if role.startswith("leader")}
+    event = past_fault_clause(fault.row, recording.info.nodes, leaders)
     if len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
     return f"because of {fault.row.fault.noun_phrase(None)}, {outcome}"
@@ -270,7 +272,9 @@ def _outage_clause(run: StoredRun) -> str:
         others = "the minority" if is_minority else f"the clients of {name_nodes(homes)}"
         length = outage_text(recording, [local.outage])
         if not outages:
-            return f"{system} stayed up, but {others} saw an outage of {length}"
+            has_only_waited = all(call.is_in_time for call in local.outage.missed)
+            suffered = "stalled for" if has_only_waited else "saw an outage of"
+            return f"{system} stayed up, but {others} {suffered} {length}"
         return f"{system} {_downtime_predicate(run, outages)}, and {others} for {length}"
     if not outages:
         return ""
