@@ -323,14 +323,12 @@ def test_commands_in_descriptions_are_valid(size):
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize("size", ["short", "long"])
-def test_the_demo_shows_the_loss_and_its_prevention_on_one_page(size):
+def test_the_demo_shows_the_loss_and_its_prevention(size):
     program = ROOT / "examples" / "split-brain" / "demo.py"
     options = [] if size == "long" else ["--simulate"]  # Beside other tests, real processes would run in slow motion.
     result = subprocess.run([sys.executable, program, *options], check=True, capture_output=True, text=True)
-    assert "acknowledged writes were lost" in result.stdout
-    assert "acknowledged nothing and rejected" in result.stdout
-    assert "None of these was lost" in result.stdout
-    assert len(result.stdout.splitlines()) <= 20
+    assert re.findall(r"^. (PASS|FAIL) ", result.stdout, re.MULTILINE) == ["FAIL", "PASS"]
+    assert "✗ durability" in result.stdout
 
 
 @pytest.mark.thorough
