@@ -8,8 +8,9 @@ A table belongs to the command above it. Its rows are listed in the page, each w
 `label | metric/phase/slice`. The command names each metric with `--metric`, so that a reader sees the same.
 A cell is the median of the seeds. If the place ends in `/spread`, it is their lowest and highest value.
 A table of crashes is the short version of "what if it crashes here?" in `chaosctl list patterns NAME`.
-An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
-part up to the next command. If the block ends with a paragraph "  ...", it keeps its number of paragraphs.
+An output is a `console` block that begins with `$ chaosctl ...`. The command runs beside `examples/` and the files
+that its page asks the reader to save. `chaosctl report` reports the `chaosctl run` above it. A block whose first line
+is "..." keeps only one paragraph of the output: the one that begins with its second line, such as "sequence".
 Tests fail if a page is out of date, or if a sentence of the guide no longer follows from its table
 (tests/cli/test_results.py).
 """
@@ -23,7 +24,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache
-from itertools import groupby
+from itertools import groupby, takewhile
 from operator import itemgetter
 from pathlib import Path
 from typing import Any
@@ -36,7 +37,7 @@ MORE_TABLES = ROOT / "tests" / "cli" / "more_tables.md"
 PAGES = (*sorted(ROOT.glob("README*.md")), *sorted((ROOT / "docs").rglob("*.md")), MORE_TABLES)
 COLUMNS = "100"
 SPREAD = "/spread"
-OMISSION = "  ..."
+OMISSION = "..."
 
 TABLE = re.compile(
     r"^    (?P<command>chaosctl compare .+)\n\n"
@@ -49,8 +50,11 @@ CRASHES = re.compile(
 )
 CONSOLE = re.compile(r"^```console\n\$ (?P<command>chaosctl .+)\n(?P<written>(?:(?!```).*\n)*)(?=```$)", re.MULTILINE)
 BLOCKS = (TABLE, CRASHES, CONSOLE)
+RUN = re.compile(r"^(?:    |\$ )(chaosctl run .+)", re.MULTILINE)
 FILE_TO_SAVE = re.compile(r"(?:Save it as|保存为) `(.+?)`.\n\n```\w+\n(.*?)```", re.DOTALL)
 """The name and the content of a file that a page asks its reader to create."""
+NAMED_FILE = re.compile(r"```(?:python|toml)\n# (\w+\.\w+)\n(.*?)```", re.DOTALL)
+"""The same for a block of code whose first comment is the name."""
 
 
 @dataclass(frozen=True)
@@ -63,6 +67,8 @@ class Shown:
     rows: tuple[tuple[str, str], ...]
     """The (label, "metric/phase/slice") of each table row. Empty for an output."""
     is_crash_table: bool
+    reported_run: str
+    """The command whose run a `chaosctl report` shows. Empty for any other command."""
 
     def today(self) -> list[str]:
         """Run the command, and return the lines that the page should have."""
@@ -71,12 +77,11 @@ class Shown:
         if self.is_crash_table:
             (pattern,) = json.loads(_output(f"{self.command} --json"))["patterns"]
             return _crash_table(pattern["crashes"]["rows"])
-        lines = [line.rstrip() for line in _output(self.command, self.page).splitlines()]
-        if self.written[-2:] == ("", OMISSION):
-            paragraphs = "\n".join(lines).split("\n\n")[: self.written.count("")]
-            return "\n\n".join([*paragraphs, OMISSION]).splitlines()
-        ends = [number for number, line in enumerate(lines, 1) if line.startswith("  Next:")]
-        return lines[: ends[0]] if ends else lines
+        output = _output(self.command, self.page, after=self.reported_run)
+        lines = [line.rstrip() for line in output.splitlines()]
+        if self.written[:1] == (OMISSION,):
+            return [OMISSION, *takewhile(bool, lines[lines.index(self.written[1]) :])]
+        return lines
 
 
 def shown(page: Path) -> list[Shown]:
@@ -93,7 +98,9 @@ def _shown(page: Path, match: re.Match[str]) -> Shown:
     rows = match["rows"].splitlines() if "rows" in match.re.groupindex else []
     labels = (tuple(part.strip() for part in row.rsplit("|", 1)) for row in rows)
     written = tuple(match["written"].splitlines())
-    return Shown(page, match["command"], written, tuple(labels), match.re is CRASHES)  # type: ignore[arg-type]
+    command = match["command"]
+    reported_run = RUN.findall(match.string, 0, match.start())[-1] if command.startswith("chaosctl report") else ""
+    return Shown(page, command, written, tuple(labels), match.re is CRASHES, reported_run)  # type: ignore[arg-type]
 
 
 def arguments(command: str) -> list[str]:
@@ -104,18 +111,26 @@ def arguments(command: str) -> list[str]:
 
 def save_files(page: Path, folder: Path) -> None:
     """Create the files that a page asks its reader to save."""
-    for name, content in FILE_TO_SAVE.findall(page.read_text("utf-8")):
+    text = page.read_text("utf-8")
+    for name, content in [*FILE_TO_SAVE.findall(text), *NAMED_FILE.findall(text)]:
         (folder / name).write_text(content, "utf-8")
 
 
 @cache  # The Chinese page has the same tables.
-def _output(command: str, with_files_of: Path | None = None) -> str:
+def _output(command: str, with_files_of: Path | None = None, after: str = "") -> str:
     with tempfile.TemporaryDirectory() as folder:
         if with_files_of:
             save_files(with_files_of, Path(folder))
-        words = [sys.executable, "-m", "chaosctl", *arguments(command)]
-        environment = {"COLUMNS": COLUMNS, "PYTHONUTF8": "1"}
-        result = subprocess.run(words, cwd=folder, env=environment, check=False, capture_output=True, text=True)
+            Path(folder, "examples").symlink_to(ROOT / "examples")
+        if after:
+            _run(after, folder)
+        return _run(command, folder)
+
+
+def _run(command: str, folder: str) -> str:
+    words = [sys.executable, "-m", "chaosctl", *arguments(command)]
+    environment = {"COLUMNS": COLUMNS, "PYTHONUTF8": "1"}
+    result = subprocess.run(words, cwd=folder, env=environment, check=False, capture_output=True, text=True)
     if not result.stdout:
         raise SystemExit(f"{command}: {result.stderr}")
     return result.stdout

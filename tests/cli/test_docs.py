@@ -91,7 +91,7 @@ def how_to_pages():
 @pytest.mark.parametrize("page", how_to_pages())
 def test_a_how_to_page_reaches_its_first_verdict_soon_and_ends_soon(page):
     text = (DOCS / page).read_text("utf-8")
-    assert len(re.match(r"(?s).*?(✓ PASS|✗ FAIL|\nFAIL )", text)[0].split()) <= 400
+    assert len(re.match(r"(?s).*?[✓✗] ", text)[0].split()) <= 400
     assert len(text.split()) <= 2000
 
 

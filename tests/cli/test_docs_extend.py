@@ -65,7 +65,7 @@ def write_with_sibling(folder, code):
 @pytest.mark.conformance
 def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, monkeypatch):
     monkeypatch.chdir(repository)
-    for line, exit_code in zip(re.findall(r"\n    chaosctl (.*)", PAGE), (1, 0, 0), strict=True):
+    for line, exit_code in zip(re.findall(r"\n(?:    |\$ )chaosctl ([^#\n]*)", PAGE), (1, 0, 0), strict=True):
         run_chaosctl(line, exit_code=exit_code)
     [shrunk] = Path("results/ids/shrink").glob("*.toml")
     run_chaosctl(f"run --simulate {shrunk}", exit_code=1)

@@ -374,7 +374,7 @@ def test_only_a_server_without_retries_recovers():
     assert rows["verdict"] == ["pass", "unknown", "unknown"]
     assert rows["availability before the pause"] == [100, 100, 100]
     assert rows["recovery time"][0] == pytest.approx((200 - 100) / 20, abs=0.3)
-    assert all(cell.startswith(">=") for cell in rows["recovery time"][1:])
+    assert all(cell.startswith("≥") for cell in rows["recovery time"][1:])
 
     after_s = 25 + 2  # With the grace period.
     expected_percent = [100 * (after_s - 5) / after_s, 0, 100 * 4 / after_s]

@@ -21,7 +21,7 @@ def test_picture_is_current():
     pictured = summary_words(draw_report.SAMPLE.read_text(encoding="utf-8"))
     current = summary_words(draw_report.sample())
 
-    assert "FAIL" in pictured
+    assert "FAILED" in pictured
     assert pictured == current, "the picture is stale: python scripts/draw_report.py"
 
 
