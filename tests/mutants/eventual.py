@@ -95,8 +95,8 @@ EVENTUAL = (
                 "Replica.merge",
                 old="return merge_states(one, other) or other",
                 new="""
-                if isinstance(one, Elements) and isinstance(other, Elements):
-                    return Elements(tuple(sorted({*one.items, *other.items})), {**one.known, **other.known})
+                if isinstance(one, OrSet) and isinstance(other, OrSet):
+                    return OrSet(tuple(sorted({*one.items, *other.items})), {**one.context, **other.context})
                 return merge_states(one, other) or other
                 """,
             ),
@@ -115,7 +115,7 @@ EVENTUAL = (
                 new="""
                 if isinstance(one, Siblings) and isinstance(other, Siblings):
                     merged = merge_states(one, other)
-                    return Siblings(merged.items[:1], merged.known)
+                    return Siblings(merged.items[:1], merged.context)
                 return merge_states(one, other) or other
                 """,
             ),
@@ -129,10 +129,10 @@ EVENTUAL = (
         name="repairs-with-stale-value",
         edits=(
             Edit(
-                "Replica.on_newer",
-                old="await self.merge_in(newer.states)",
+                "Replica.on_repair",
+                old="await self.merge_in(repair.states)",
                 new="""
-                for key, state in newer.states.items():
+                for key, state in repair.states.items():
                     self.copies[key] = state
                     self.store.put(key, state)
                 """,

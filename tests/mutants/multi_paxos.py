@@ -69,10 +69,10 @@ MULTI_PAXOS = (
         name="no-reprepare",
         edits=(
             Edit(
-                "LogProposer.on_refused_log",
+                "LogProposer.on_nack",
                 old='self.step_down("refused")',
                 new="""
-                self.round = refused.promised[0] + 1
+                self.round = nack.promised[0] + 1
                 self.ballot = (self.round, self.node_id)
                 self.spawn(self.send_heartbeats, self.ballot)
                 """,
@@ -85,7 +85,7 @@ MULTI_PAXOS = (
     Mutant(
         pattern="multi-paxos",
         name="accept-any",
-        edits=(Edit("LogAcceptor.on_accept_slot", old="if accept.ballot < self.promised:", new="if False:"),),
+        edits=(Edit("LogAcceptor.on_accept", old="if accept.ballot < self.promised:", new="if False:"),),
         check="promise-kept",
         schedule="multi-paxos/two-leaders",
     ),
@@ -109,7 +109,7 @@ MULTI_PAXOS = (
         name="counts-acceptances",
         edits=(
             Edit(
-                "LogProposer.on_accepted_slot",
+                "LogProposer.on_accepted",
                 old="accepted_by.add(accepted.src)",
                 new='accepted_by.add(f"{accepted.src} {len(accepted_by)}")',
             ),
@@ -121,7 +121,7 @@ MULTI_PAXOS = (
     Mutant(
         pattern="multi-paxos",
         name="early-gc",
-        edits=(Edit("LogAcceptor.on_prepare_log", old="snapshot_slot = self.snapshot_slot", new="snapshot_slot = 0"),),
+        edits=(Edit("LogAcceptor.on_prepare", old="snapshot_slot = self.snapshot_slot", new="snapshot_slot = 0"),),
         check="agreement",
         schedule="multi-paxos/isolated-during-compaction",
     ),
@@ -131,7 +131,7 @@ MULTI_PAXOS = (
         name="unbound",
         edits=(
             Edit(
-                "LogAcceptor.on_prepare_log",
+                "LogAcceptor.on_prepare",
                 old="is_leased = self.now() < self.leased_until and self.lease_holder != prepare.src",
                 new="is_leased = False",
             ),

@@ -14,8 +14,8 @@ ORDERS = (
         edits=(
             Edit(
                 "Storefront.reserve",
-                old="self.emit(AskedAgain(order=number))",
-                new='order.asked = self.random.choice(self.placement["stock"])',
+                old="self.emit(ReserveRetried(order=number))",
+                new='order.waits_for = self.random.choice(self.placement["stock"])',
             ),
         ),
         check="idempotency",
@@ -40,7 +40,7 @@ ORDERS = (
         pattern="orders",
         name="forgets-open-orders",
         edits=(
-            Edit("Storefront.start", old='if order.status == "pending":', new="if order.sold and not order.asked:"),
+            Edit("Storefront.start", old='if order.status == "pending":', new="if order.sold and not order.waits_for:"),
         ),
         check="orders-settled",
         schedule="orders/storefront-crash",
@@ -81,7 +81,7 @@ ORDERS = (
         name="accepts-stale-messages",
         edits=(
             Edit(
-                "Storefront.on_share",
+                "Storefront.on_replicate",
                 old="if number not in self.orders or order.version > self.orders[number].version:",
                 new="if number not in self.orders or order.version != self.orders[number].version:",
             ),

@@ -11,7 +11,13 @@ RAFT = (
     Mutant(
         pattern="raft",
         name="no-log-check",
-        edits=(Edit("Voter.is_up_to_date", old="return last_log >= self.last_log", new="return True"),),
+        edits=(
+            Edit(
+                "Voter.is_up_to_date",
+                old="return (request.last_log_term, request.last_log_index) >= self.last_log",
+                new="return True",
+            ),
+        ),
         check="leader-completeness",
         schedule="raft/lagging-node-campaigns",
     ),
@@ -22,8 +28,8 @@ RAFT = (
         edits=(
             Edit(
                 "Voter.is_up_to_date",
-                old="return last_log >= self.last_log",
-                new="return last_log[1] >= self.last_log[1]",
+                old="return (request.last_log_term, request.last_log_index) >= self.last_log",
+                new="return request.last_log_index >= self.last_log[1]",
             ),
         ),
         check="leader-completeness",
@@ -86,7 +92,7 @@ RAFT = (
         edits=(
             Edit(
                 "ReadIndexStore.on_read",
-                old="await self.ask_leader(read, AskSlot(client=client, number=number))",
+                old="await self.ask_leader(read, ReadIndex(client=client, number=number))",
                 new="await self.reply(read, ReadOk(value=self.machine.data.get(read.key)))",
             ),
         ),
@@ -99,7 +105,7 @@ RAFT = (
         name="no-noop-read",
         edits=(
             Edit(
-                "Replica.on_ask_slot",
+                "Replica.on_read_index",
                 old="read_index = max(self.commit_index, self.noop_index)",
                 new="read_index = self.commit_index",
             ),
@@ -128,8 +134,8 @@ RAFT = (
 )
 
 RAFT_CONTROLS = (
-    # A leader's `next_index` begins behind its own log, and every message has the entry after `prev_log`. So what is
-    # beyond the last verified entry of a follower was truncated by the message that found where the two agree.
+    # A leader's `next_index` begins behind its own log, and every message has the entry after `prev_log_index`. So
+    # what is beyond the last verified entry of a follower was truncated by the message that found where the two agree.
     Mutant(
         pattern="raft",
         name="commit-over",

@@ -282,9 +282,9 @@ RAFT_ELECTION = (
                 "Voter.on_request_pre_vote",
                 old=(
                     "granted = request.term > self.current_term and not self.hears_leader() "
-                    "and self.is_up_to_date(request.last_log)"
+                    "and self.is_up_to_date(request)"
                 ),
-                new="granted = request.term > self.current_term and self.is_up_to_date(request.last_log)",
+                new="granted = request.term > self.current_term and self.is_up_to_date(request)",
             ),
         ),
         check="leader-changes",
@@ -294,7 +294,13 @@ RAFT_ELECTION = (
     Mutant(
         pattern="raft-election",
         name="no-log-check",
-        edits=(Edit("Voter.is_up_to_date", old="return last_log >= self.last_log", new="return True"),),
+        edits=(
+            Edit(
+                "Voter.is_up_to_date",
+                old="return (request.last_log_term, request.last_log_index) >= self.last_log",
+                new="return True",
+            ),
+        ),
         check="leader-completeness",
         schedule="raft-election/lagging-node-campaigns",
     ),

@@ -29,7 +29,7 @@ TRANSACTIONAL_MESSAGE = (
         name="ack-before-fsync",
         edits=(
             Edit(
-                "Participant.on_deliver_parcel",
+                "Participant.on_deliver",
                 old="payload = deliver.payload",
                 new="""
                 payload = deliver.payload

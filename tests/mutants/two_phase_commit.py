@@ -153,7 +153,7 @@ TWO_PHASE_COMMIT = (
         edits=(
             Edit(
                 "ResourceManager.inquire",
-                old="self.emit(Asked(gid=gid))",
+                old="self.emit(Inquired(gid=gid))",
                 new="""
                 await self.carry_out(gid, Outcome.ABORT)
                 return
@@ -224,7 +224,7 @@ TWO_PHASE_COMMIT = (
     Mutant(
         pattern="two-phase-commit",
         name="reads-and-forgets",
-        edits=(Edit("ResourceManager.on_update", old="if update.effects:", new="if not update.covers:"),),
+        edits=(Edit("ResourceManager.on_update", old="if update.effects:", new="if not update.min_balances:"),),
         check="atomic-commit",
         schedule="two-phase-commit/reader-writes-too",
     ),

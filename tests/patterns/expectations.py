@@ -81,12 +81,12 @@ EXPECTATIONS = {
     "single": Expectations(
         latencies_ms={"read": LOCAL_READ, "write": LOCAL_WRITE},
         node_loss=NodeLoss.SERVES_ALONE,
-        rare_events=("came_back",),
+        rare_events=("recovered",),
     ),
     "txn-store": Expectations(
         latencies_ms={"txn": LOCAL_READ | LOCAL_WRITE},
         node_loss=NodeLoss.SERVES_ALONE,
-        rare_events=("came_back", "fetched_twice"),
+        rare_events=("recovered", "fetched_twice"),
     ),
     "primary-backup": Expectations(
         latencies_ms=PRIMARY_BACKUP,
@@ -102,7 +102,7 @@ EXPECTATIONS = {
     "eventual": Expectations(
         latencies_ms={"read": {CLIENT}, "write": {CLIENT + SYNC}},
         node_loss=NodeLoss.NO_OUTAGE,
-        rare_events=("stored", "handed_back"),
+        rare_events=("stored", "hint_delivered"),
         cost="convergence-time",
         verdicts={"partition": "fail"},
         loses_writes_under=("partition",),
@@ -159,18 +159,18 @@ EXPECTATIONS = {
     "split-brain": Expectations(
         latencies_ms={"balance": CONFIRMED, "deposit": REPLICATED, "withdraw": REPLICATED},
         node_loss=NodeLoss.FAILOVER,
-        rare_events=("took_over",),
+        rare_events=("leader_ready",),
     ),
     "orders": Expectations(
         latencies_ms={"browse": {CLIENT}, "track": {CLIENT}, "order": {CLIENT + SYNC}},
         node_loss=NodeLoss.NO_OUTAGE,
-        rare_events=("asked_again", "found_empty"),
+        rare_events=("reserve_retried", "out_of_stock"),
     ),
     "two-phase-commit": Expectations(
         # A transfer changes accounts on one node, or on two.
         latencies_ms={"transfer": WORK_THEN_VOTES, "audit": {CLIENT}},
         node_loss=NodeLoss.OUTAGE,
-        rare_events=("asked", "voted_no", "committed", "aborted"),
+        rare_events=("inquired", "voted_no", "committed", "aborted"),
         cost="in-doubt-time",
     ),
     "tcc": Expectations(
@@ -205,7 +205,7 @@ EXPECTATIONS = {
 AUTOMATIC_FAILOVER = Expectations(
     latencies_ms=PRIMARY_BACKUP,
     node_loss=NodeLoss.FAILOVER,
-    rare_events=("went_alone",),
+    rare_events=("backup_dropped",),
     verdicts={"partition": "fail", "long-delay": "fail"},
     loses_writes_under=("partition", "long-delay"),
 )
@@ -230,7 +230,7 @@ REFUSALS_BY_STATE = {
 
 CAUSES = {
     "promise": "prepare",
-    "accepted": "accept|accept_slot",
+    "accepted": "accept",
     "vote": "request_vote|prepare",
     "appended": "append|append_entries",
     "answer": "election",

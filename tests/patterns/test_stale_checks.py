@@ -14,7 +14,7 @@ from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
 from chaosctl.patterns.composite.leader_workers.supervisor import Supervisor
 from chaosctl.patterns.composite.leader_workers.worker import Worker
 from chaosctl.patterns.consensus import paxos, raft
-from chaosctl.patterns.consensus.state_machine import LeaderIs
+from chaosctl.patterns.consensus.state_machine import LeaderUpdate
 from chaosctl.patterns.elections import bully, lease, raft_election, ring
 from chaosctl.patterns.elections.leadership import WhoLeads
 from tests.mutants.mutant import installed
@@ -65,7 +65,9 @@ async def test_raft_announces_a_leader_again_if_its_announcement_was_overtaken()
     role, calls = await start(raft.Replica, raft.RaftLogOptions(), "voter", "store")
 
     async def hear_n1(term):
-        heartbeat = raft.AppendEntries(src="n1", term=term, round=1, prev_log=(0, 0), entries=[], leader_commit=0)
+        heartbeat = raft.AppendEntries(
+            src="n1", term=term, round=1, prev_log_index=0, prev_log_term=0, entries=[], leader_commit=0
+        )
         await role.on_append_entries(heartbeat)
 
     async def lose_the_leader():
@@ -76,7 +78,7 @@ async def test_raft_announces_a_leader_again_if_its_announcement_was_overtaken()
     during_next(calls, "send", lose_the_leader)
     await hear_n1(term=1)
     await hear_n1(term=2)
-    assert max(calls.sent_of_type(LeaderIs), key=lambda body: body.number).leader == "n1"
+    assert max(calls.sent_of_type(LeaderUpdate), key=lambda body: body.number).leader == "n1"
 
 
 @pytest.mark.trio
@@ -124,9 +126,9 @@ async def test_bully_does_not_depose_a_higher_member_that_won_while_it_refused_a
 @pytest.mark.trio
 async def test_ring_starts_no_election_against_a_leader_that_came_while_it_refused_a_client():
     role, calls = await start(ring.RingMember, ring.RingOptions(), "ring-member")
-    calls.rpc.return_value = ring.Passed(term=0)
+    calls.rpc.return_value = ring.Ack(term=0)
     role.circuits.add_waiter(WhoLeads(src="c1"))
-    elected = ring.Elected(src="n1", term=8, leader="n3", circuit=1, passed=["n3", "n1"])
+    elected = ring.Elected(src="n1", term=8, leader="n3", circuit=1, visited=["n3", "n1"])
     during_next(calls, "reply", lambda: role.on_elected(elected))
     await role.handle_silence()
     await run_spawned(calls)
@@ -153,7 +155,7 @@ async def start_leader(**options):
         Supervisor, protocol.LeaderWorkersOptions(standby="cold", **options), "supervisor", "worker"
     )
     role.leader_term = LeaderTerm(role, role.table, ForwardClock(role), epoch=1, quorum=2)
-    return role.leader_term, calls, lambda: role.on_deposed(protocol.Deposed(epoch=2))
+    return role.leader_term, calls, lambda: role.on_stale_epoch(protocol.StaleEpoch(epoch=2))
 
 
 @pytest.mark.trio
@@ -213,6 +215,6 @@ async def test_checkpoint_does_not_belong_to_a_session_that_began_after_it():
 @pytest.mark.trio
 async def test_worker_does_not_report_to_a_leader_that_was_replaced_during_its_sync():
     role, calls = await start(Worker, protocol.LeaderWorkersOptions(), "worker")
-    during_next(calls.store, "sync", lambda: role.on_recall(protocol.Recall(src="n3", epoch=2)))
-    await role.on_recall(protocol.Recall(src="n1", epoch=1))
+    during_next(calls.store, "sync", lambda: role.on_reconcile(protocol.Reconcile(src="n3", epoch=2)))
+    await role.on_reconcile(protocol.Reconcile(src="n1", epoch=1))
     assert [body.epoch for body in calls.replied] == [2]

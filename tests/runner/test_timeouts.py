@@ -140,7 +140,7 @@ network.links = [{", ".join(f"{{ {rule} }}" for rule in rules)}]
         (['latency = "130ms"', 'from = "acceptor", to = "acceptor", latency = "2ms"'], 1, 2),
         (['from = "c2", to = "n1", latency = "999ms"'], 1, 4),
         (['to = "clients", latency = "100ms"'], 1, 1),
-        (['message = "accept_slot", latency = "130ms"'], 1, 1),
+        (['message = "accept", latency = "130ms"'], 1, 1),
     ],
     ids=["role", "one direction", "last rule", "slow client", "clients within their timeout", "one type"],
 )
@@ -158,7 +158,7 @@ def test_a_correct_pattern_passes_on_slow_links(simulate):
 
 @pytest.mark.thorough
 def test_a_slow_type_of_message_leads_to_advice_that_works_and_to_no_failure(simulate):
-    text = with_links('message = "promise_log", latency = "250ms"')
+    text = with_links('message = "promise", latency = "250ms"')
 
     run = simulate(text)
     assert run.verdict == "unknown"

@@ -149,7 +149,7 @@ def test_outbid_leader_that_only_reads_does_not_wait_for_its_lease_for_ever(simu
     workload = { rate = 20, options = { reads = 1.0 } }
     faults = [
         { kind = "partition", shape = "isolate", target = "leader", at = "600ms", duration = "500ms" },
-        { kind = "loss", message = "promise_log", probability = 1.0, at = "600ms", duration = "700ms" },
+        { kind = "loss", message = "promise", probability = 1.0, at = "600ms", duration = "700ms" },
     ]
     """
     assert simulate(text).finished.verdict.checks["progress"].result == "pass"

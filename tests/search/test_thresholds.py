@@ -34,7 +34,7 @@ workload.rate = 50
 faults = [{ kind = "crash", target = "n1", at = "100ms", duration = { random = ["100ms", "400ms"] } }]
 """
 
-NO_EFFECT = OUTAGE.replace('at = "100ms"', 'when = { event = "came_back", nth = 9 }')
+NO_EFFECT = OUTAGE.replace('at = "100ms"', 'when = { event = "recovered", nth = 9 }')
 
 
 def write(text, *thresholds):

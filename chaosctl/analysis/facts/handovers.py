@@ -28,8 +28,8 @@ def failed_handovers(recording: Recording) -> list[FailedHandover]:
     for row in recording.faults:
         if row.phase != "applied" or not isinstance(row.fault, Operator):
             continue
-        is_handover = row.fault.command in recording.info.vocabulary.handover_commands
-        if is_handover and not any(_has_taken_over(recording, node, row.time) for node in row.targets):
+        leader_transfer = row.fault.command in recording.info.vocabulary.handover_commands
+        if leader_transfer and not any(_has_taken_over(recording, node, row.time) for node in row.targets):
             failures.append(FailedHandover(row.time, row.fault.command, row.targets))
     return failures
 

@@ -58,12 +58,12 @@ class Order(msgspec.Struct):
     item: int
     owner: str
     """The storefront that accepted it. Only this one changes it."""
-    version: int = msgspec.field(name="step", default=0)
+    version: int = 0
     """Grows with every change."""
     status: Status = "pending"
     sold: bool = False
     """A stock has sold a unit for it. Only the charge is left to do."""
-    asked: str = ""
+    waits_for: str = ""
     """The node whose answer the order waits for, or "": a stock until `sold` is true, then a payment node.
 
     It is on disk before the request leaves. That node may have acted even if its answer was lost. So the storefront
@@ -117,13 +117,13 @@ class TrackOk(Message):
     status: TrackedStatus
 
 
-class Levels(Message):
+class GetStock(Message):
     """A storefront asks a stock what it has."""
 
     is_periodic = True
 
 
-class LevelsOk(Message):
+class GetStockOk(Message):
     """What is left of each item, as it is on disk."""
 
     left: list[int]
@@ -160,15 +160,15 @@ class ChargeOk(Message):
     """The order is charged."""
 
 
-class Share(Message):
+class Replicate(Message):
     """A storefront sends another one its orders that have changed."""
 
     orders: list[tuple[int, Order]]
 
-    caption = "share"
+    caption = "replicate"
 
 
-class ShareOk(Message):
+class ReplicateOk(Message):
     """The orders are on disk here."""
 
 
@@ -222,7 +222,7 @@ class Sold(Event):
     caption = "sells one, {left} left"
 
 
-class FoundEmpty(Event):
+class OutOfStock(Event):
     """A stock had no unit left for this order."""
 
     order: int
@@ -235,7 +235,7 @@ class Charged(Event):
     order: int
 
 
-class AskedAgain(Event):
+class ReserveRetried(Event):
     """A storefront got no answer from the stock that may have sold a unit for this order."""
 
     order: int
@@ -292,11 +292,11 @@ class Stock(Role["OrdersOptions"]):
         """Return how many of an item are not sold yet."""
         return self.quota() - self.sold_by_item[item]
 
-    async def on_levels(self, levels: Levels) -> None:
+    async def on_get_stock(self, levels: GetStock) -> None:
         """Return what is left once this is on disk. Else a crash could take back a sale that was counted here."""
         left = [self.units_left(item) for item in range(self.options.items)]
         await self.store.sync("levels")
-        await self.reply(levels, LevelsOk(left=left))
+        await self.reply(levels, GetStockOk(left=left))
 
     async def on_reserve(self, reserve: Reserve) -> None:
         """Sell a unit if there is one. The answer is on disk first, and is the same if the order asks again."""
@@ -313,7 +313,7 @@ class Stock(Role["OrdersOptions"]):
         if sold:
             self.emit(Sold(order=number, item=item, left=self.units_left(item)), durable=True)
         else:
-            self.emit(FoundEmpty(order=number, item=item))
+            self.emit(OutOfStock(order=number, item=item))
 
     def remember_answer(self, number: int, item: int, *, sold: bool) -> None:
         """Keep the answer to this order."""
@@ -354,7 +354,7 @@ class Payment(Role["OrdersOptions"]):
 
 
 MAX_SHARED_ORDERS = 500
-"""Orders in one `Share`. Without a bound, the messages to a storefront that is down would grow for ever."""
+"""Orders in one `Replicate`. Without a bound, the messages to a storefront that is down would grow for ever."""
 
 
 MAX_OPEN_REQUESTS = 50
@@ -439,7 +439,7 @@ class Storefront(Role["OrdersOptions"]):
     async def fulfil(self, number: int) -> None:
         """Have one stock sell a unit, then one payment node charge the order. Refuse it if no stock has a unit left.
 
-        After a crash, this runs again from the top, and the saved fields `asked` and `sold` skip what is done.
+        After a crash, this runs again from the top, and the saved fields `waits_for` and `sold` skip what is done.
         """
         order = self.orders[number]
         assert order.owner == self.node_id, "one storefront leads an order: the one that accepted it"
@@ -447,27 +447,27 @@ class Storefront(Role["OrdersOptions"]):
         if not order.sold:
             await self.settle(number, "refused")
             return
-        if not order.asked:
+        if not order.waits_for:
             payment_node = self.random.choice(self.placement["payment"])
-            order = await self.advance(number, replace(order, asked=payment_node))
-        async with self.next_lane(order.asked):
+            order = await self.advance(number, replace(order, waits_for=payment_node))
+        async with self.next_lane(order.waits_for):
             await self.charge(number, order)
         await self.settle(number, "filled")
 
     async def find_unit(self, number: int, order: Order) -> Order:
         """Ask one stock after the other, until the order is `sold` or no stock is left. Return the changed order."""
         while not order.sold:
-            if not order.asked:
+            if not order.waits_for:
                 stock = self.choose_stock(order)
                 if stock is None:
                     break
-                order = await self.advance(number, replace(order, asked=stock))
-            async with self.next_lane(order.asked):
+                order = await self.advance(number, replace(order, waits_for=stock))
+            async with self.next_lane(order.waits_for):
                 is_sold = await self.reserve(number, order)
             if is_sold:
-                order = await self.advance(number, replace(order, asked="", sold=True))
+                order = await self.advance(number, replace(order, waits_for="", sold=True))
             else:
-                order = await self.advance(number, replace(order, asked="", tried=[*order.tried, order.asked]))
+                order = await self.advance(number, replace(order, waits_for="", tried=[*order.tried, order.waits_for]))
         return order
 
     def next_lane(self, node: str) -> Lock:
@@ -493,9 +493,9 @@ class Storefront(Role["OrdersOptions"]):
         backoff = Backoff(self)
         while True:
             try:
-                answer = await backoff.rpc(order.asked, Reserve(number=number, item=order.item), ReserveOk)
+                answer = await backoff.rpc(order.waits_for, Reserve(number=number, item=order.item), ReserveOk)
             except RpcError:
-                self.emit(AskedAgain(order=number))
+                self.emit(ReserveRetried(order=number))
             else:
                 return answer.sold
 
@@ -504,7 +504,7 @@ class Storefront(Role["OrdersOptions"]):
         backoff = Backoff(self)
         while True:
             try:
-                await backoff.rpc(order.asked, Charge(number=number), ChargeOk)
+                await backoff.rpc(order.waits_for, Charge(number=number), ChargeOk)
             except RpcError:
                 continue
             else:
@@ -520,7 +520,7 @@ class Storefront(Role["OrdersOptions"]):
     async def settle(self, number: int, status: Status) -> None:
         """End the order as filled or refused."""
         order = self.orders[number]
-        self.save(number, replace(order, version=order.version + 1, status=status, asked=""))
+        self.save(number, replace(order, version=order.version + 1, status=status, waits_for=""))
         self.emit(Settled(order=number, status=status), durable=True)
         await self.store.sync("settle")
 
@@ -550,7 +550,7 @@ class Storefront(Role["OrdersOptions"]):
         """Remember what a stock has left, with the time of the question. A late answer may be that old."""
         asked_at = Timestamp(self.now(), self.refresh_count)
         try:
-            answer = await self.rpc(stock, Levels(), self.options.ttl, LevelsOk)
+            answer = await self.rpc(stock, GetStock(), self.options.ttl, GetStockOk)
         except RpcError:
             return
         if stock not in self.levels or asked_at > self.levels[stock].asked_at:
@@ -592,22 +592,22 @@ class Storefront(Role["OrdersOptions"]):
         unshared = self.unshared[peer]
         changed = [(number, unshared[number]) for number in sorted(islice(unshared, MAX_SHARED_ORDERS))]
         # Sync first. Otherwise a crash here could undo a change that the other storefront already has.
-        await self.store.sync("share")
+        await self.store.sync("replicate")
         try:
-            await self.rpc(peer, Share(orders=changed), self.options.ttl, ShareOk)
+            await self.rpc(peer, Replicate(orders=changed), self.options.ttl, ReplicateOk)
         except RpcError:
             return
         for number, order in changed:
             if self.orders[number].version == order.version:  # Else it has changed again meanwhile.
                 unshared.pop(number, None)
 
-    async def on_share(self, share: Share) -> None:
+    async def on_replicate(self, request: Replicate) -> None:
         """Save orders that are newer than the copies here."""
-        for number, order in share.orders:
+        for number, order in request.orders:
             if number not in self.orders or order.version > self.orders[number].version:
                 self.save(number, order)
-        await self.store.sync("share")
-        await self.reply(share, ShareOk())
+        await self.store.sync("replicate")
+        await self.reply(request, ReplicateOk())
 
 
 # The pattern: options, checks, and what else a run needs to know.

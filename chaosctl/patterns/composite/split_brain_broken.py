@@ -2,7 +2,7 @@
 
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
-from chaosctl.patterns.composite.split_brain import Account, Append, Have
+from chaosctl.patterns.composite.split_brain import Account, Append, Promise
 
 
 class AckBeforeReplication(Account):
@@ -22,7 +22,7 @@ class LongestWins(Account):
 
     violates = "durability"
 
-    def recency(self, report: Have) -> tuple[int, int]:
+    def recency(self, report: Promise) -> tuple[int, int]:
         """Compare the number of entries first, then the term."""
         return len(report.entries), report.entries_term
 

@@ -4,12 +4,12 @@ The members change by one node at a time (thesis, 4.1). A majority of the old me
 majority of the new ones, so no term has two leaders. The new members are an entry of the log, and each node goes by the
 last such entry that it has, committed or not.
 
-    operator --"add"--> any node --Change--> leader: lets the node catch up, appends the entry, and commits it
+    operator --"add"--> any node --ConfChange--> leader: lets the node catch up, appends the entry, and commits it
 
 The node that gets the command repeats it until a leader has answered, so the command outlives an election. A leader
 that is to be removed first hands over the lead (4.2.2), and its successor removes it.
 
-    operator --"campaign"--> follower --HandOver--> leader: rejects commands, sends its log --TimeoutNow--> follower
+    operator --"campaign"--> follower --TransferLeader--> leader: sends its log --TimeoutNow--> follower
 
 `Member` adds all this to the `Replica` of raft.py. raft_election.py cites "the thesis".
 """
@@ -28,7 +28,7 @@ from chaosctl.patterns.elections.raft_election import LEADER, RequestVote
 # Messages.
 
 
-class Change(Message):
+class ConfChange(Message):
     """AddServer or RemoveServer RPC (figure 4.1): whoever leads, make this node a member, or no member."""
 
     subject: str
@@ -37,20 +37,20 @@ class Change(Message):
     is_periodic = True
 
 
-class ChangeOk(Message):
+class ConfChangeOk(Message):
     """That change is committed, or can never be. Do not repeat it."""
 
     subject: str
     is_member: bool
 
 
-class HandOver(Message):
+class TransferLeader(Message):
     """Let me lead."""
 
     caption = "transfer leadership"
 
 
-class HandOverOk(Message):
+class TransferLeaderOk(Message):
     """I will, as soon as you have my whole log."""
 
 
@@ -102,7 +102,7 @@ class Member(Replica):
         """Restart with the members of the log that was synced. An operator's commands do not survive a crash."""
         await super().start()
         self.members_index = 0  # Of the last entry with members.
-        self.orders: dict[str, Change] = {}  # The unanswered commands of an operator, by their subject.
+        self.orders: dict[str, ConfChange] = {}  # The unanswered commands of an operator, by their subject.
         self.successor: str | None = None  # The node to which this leader is handing over.
         self.handover_term = 0  # The term for which a leader has asked this node to campaign.
         if self.log or self.options.spares:
@@ -115,7 +115,7 @@ class Member(Replica):
         if command == "campaign":
             await self.campaign()
         else:
-            await self.repeat_until_answered(Change(subject=arguments["node"], is_member=command == "add"))
+            await self.repeat_until_answered(ConfChange(subject=arguments["node"], is_member=command == "add"))
 
     # Who the members are (4.1).
 
@@ -165,12 +165,12 @@ class Member(Replica):
 
     async def on_request_vote(self, request: RequestVote) -> None:
         """Ignore a node that has missed its own removal, even its term. A new member would have a newer log."""
-        if request.src in self.voters or self.is_up_to_date(request.last_log):
+        if request.src in self.voters or self.is_up_to_date(request):
             await super().on_request_vote(request)
 
     # Adding and removing (figure 4.1).
 
-    async def repeat_until_answered(self, change: Change) -> None:
+    async def repeat_until_answered(self, change: ConfChange) -> None:
         """Send a change to whoever leads. A later command about the same node replaces this one."""
         self.orders[change.subject] = change
         while self.orders.get(change.subject) is change:
@@ -178,13 +178,13 @@ class Member(Replica):
                 await self.send(node, change)
             await self.sleep(self.options.retry_interval)
 
-    async def on_change_ok(self, answer: ChangeOk) -> None:
+    async def on_conf_change_ok(self, answer: ConfChangeOk) -> None:
         """Stop repeating a change."""
         order = self.orders.get(answer.subject)
         if order and order.is_member == answer.is_member:
             del self.orders[answer.subject]
 
-    async def on_change(self, change: Change) -> None:
+    async def on_conf_change(self, change: ConfChange) -> None:
         """As the leader, take the next step of a change. Its sender repeats it until all steps are done."""
         if self.state != LEADER or self.successor:
             return
@@ -227,7 +227,7 @@ class Member(Replica):
         is_answering = node in self.peers and node in self.active_followers and self.match_index[node] > 0
         return is_answering and self.commit_index - self.match_index[node] <= self.options.batch
 
-    async def append_members(self, change: Change) -> None:
+    async def append_members(self, change: ConfChange) -> None:
         """Append the new members, and answer once they are committed."""
         members = sorted(set(self.voters) ^ {change.subject})
         index, leadership = len(self.log) + 1, self.leadership
@@ -240,12 +240,12 @@ class Member(Replica):
             # A removed node learns of it only now. Had it stopped standing for election earlier, the longest log could
             # be its own, and then nobody could win.
             await self.send_entries(change.subject, leadership.term)
-            await self.reply(change, ChangeOk(subject=change.subject, is_member=change.is_member))
+            await self.reply(change, ConfChangeOk(subject=change.subject, is_member=change.is_member))
 
-    async def finish(self, change: Change, why: str) -> None:
+    async def finish(self, change: ConfChange, why: str) -> None:
         """Answer a change that needs no entry."""
         self.report(change.subject, why)
-        await self.reply(change, ChangeOk(subject=change.subject, is_member=change.is_member))
+        await self.reply(change, ConfChangeOk(subject=change.subject, is_member=change.is_member))
 
     def report(self, node: str, why: str) -> None:
         """Report what a change waits for, in case it never ends."""
@@ -269,16 +269,16 @@ class Member(Replica):
         if self.leader is None or self.now() - (self.heard_leader_at or 0) > 2 * self.options.heartbeat_interval:
             return False
         try:
-            await self.rpc(self.leader, HandOver(), self.options.retry_interval, HandOverOk)
+            await self.rpc(self.leader, TransferLeader(), self.options.retry_interval, TransferLeaderOk)
         except RpcError:
             return False
         return True
 
-    async def on_hand_over(self, request: HandOver) -> None:
+    async def on_transfer_leader(self, request: TransferLeader) -> None:
         """As the leader, agree to hand over to a member."""
         if self.state == LEADER and request.src in self.voters:
             self.spawn(self.hand_over, request.src)
-            await self.reply(request, HandOverOk())
+            await self.reply(request, TransferLeaderOk())
 
     async def hand_over(self, node: str) -> None:
         """Take no more commands until the node has the log and leads. After an election timeout, go on leading."""
@@ -311,7 +311,7 @@ class Member(Replica):
     async def broadcast(self, body: Message) -> None:
         """Send a message to all other members, and mark the request for votes of a handover."""
         if isinstance(body, RequestVote) and body.term == self.handover_term:
-            body = replace(body, is_handover=True)
+            body = replace(body, leader_transfer=True)
         await super().broadcast(body)
 
 
@@ -326,5 +326,5 @@ RAFT_WITH_MEMBERS = dataclasses.replace(
     RAFT,
     roles=AlwaysResponding({**RAFT.roles, "voter": Member}),
     changes_members=True,
-    operator_messages=("change", "change_ok", "hand_over", "hand_over_ok", "timeout_now"),
+    operator_messages=("conf_change", "conf_change_ok", "transfer_leader", "transfer_leader_ok", "timeout_now"),
 )

@@ -76,7 +76,7 @@ class Coordinator(Message):
     caption = "announce leader, term {term}"
 
 
-class Alive(Message):
+class Heartbeat(Message):
     """The coordinator's heartbeat. `round` numbers the rounds of heartbeats in its term."""
 
     term: int
@@ -86,7 +86,7 @@ class Alive(Message):
     is_periodic = True
 
 
-class AliveAck(Message):
+class HeartbeatAck(Message):
     """The round that is answered, and the member's term. If the term is newer, the coordinator must step down."""
 
     term: int
@@ -206,13 +206,13 @@ class Member(Role["BullyOptions"]):
         """Follow the new coordinator."""
         await self.follow(announced.src, announced.term)
 
-    async def on_alive(self, alive: Alive) -> None:
+    async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Follow the coordinator, and answer its heartbeat. An old coordinator learns the newer term from this."""
-        await self.follow(alive.src, alive.term)
+        await self.follow(heartbeat.src, heartbeat.term)
         # Each term numbers its rounds from 1. The answer carries our term, so a round of an older term could be
         # mistaken for a round of this one. Round 0 confirms nothing.
-        round_ = alive.round if alive.term == self.term else 0
-        await self.reply(alive, AliveAck(term=self.term, round=round_))
+        round_ = heartbeat.round if heartbeat.term == self.term else 0
+        await self.reply(heartbeat, HeartbeatAck(term=self.term, round=round_))
 
     async def follow(self, coordinator: str, term: int) -> None:
         """Follow the coordinator of the present term if its rank is higher. If it is lower, call an election."""
@@ -252,13 +252,13 @@ class Member(Role["BullyOptions"]):
         if self.coordinator != self.node_id:
             return  # Another term began while this member announced itself: it must not send heartbeats of that term.
         assert self.term % len(self.members) == self.rank, "no two members lead the same term"
-        alive = Alive(term=self.term, round=self.rounds.begin())
+        heartbeat = Heartbeat(term=self.term, round=self.rounds.begin())
         for node in self.members:
             if node != self.node_id:
-                await self.send(node, alive)
+                await self.send(node, heartbeat)
         await self.confirm_leadership()
 
-    async def on_alive_ack(self, ack: AliveAck) -> None:
+    async def on_heartbeat_ack(self, ack: HeartbeatAck) -> None:
         """Count an answer. If its term is newer, call an election, which decides who leads."""
         if ack.term > self.term:
             await self.adopt_term(ack.term)

@@ -59,17 +59,17 @@ class Token(Message):
 
 
 class Elected(Message):
-    """The leader's announcement. `circuit` numbers its ways round the ring; `passed` lists who has passed it on."""
+    """The leader's announcement. `circuit` numbers its ways round the ring; `visited` lists who has passed it on."""
 
     term: int
     leader: str
     circuit: int
-    passed: list[str]
+    visited: list[str]
 
     caption = "elected {leader}, term {term}"
 
 
-class Passed(Message):
+class Ack(Message):
     """The acknowledgement of a token or an announcement, with the member's term."""
 
     term: int
@@ -139,7 +139,7 @@ class RingMember(Role["RingOptions"]):
                 await self.receive_from_self(message)
                 return
             try:
-                ack = await self.rpc(node, message, self.options.hop_timeout, Passed)
+                ack = await self.rpc(node, message, self.options.hop_timeout, Ack)
             except RpcError:
                 self.skipped.add(node)
                 continue
@@ -188,7 +188,7 @@ class RingMember(Role["RingOptions"]):
 
     async def on_token(self, token: Token) -> None:
         """Acknowledge the token, then process it."""
-        await self.reply(token, Passed(term=self.term))
+        await self.reply(token, Ack(term=self.term))
         await self.process_token(token)
 
     async def process_token(self, token: Token) -> None:
@@ -244,34 +244,34 @@ class RingMember(Role["RingOptions"]):
             return
         assert self.members[self.term % len(self.members)] == self.node_id, "no two members lead the same term"
         number = self.circuits.begin()
-        await self.pass_on(Elected(term=self.term, leader=self.node_id, circuit=number, passed=[self.node_id]))
+        await self.pass_on(Elected(term=self.term, leader=self.node_id, circuit=number, visited=[self.node_id]))
 
     async def on_elected(self, elected: Elected) -> None:
         """Obey the leader, and pass its announcement on. An old leader learns the newer term from the answer.
 
         A member passes each announcement on only once. If the leader has crashed or is skipped, the announcement ends
-        at the first member that finds itself in `passed`.
+        at the first member that finds itself in `visited`.
         """
         await self.adopt_term(elected.term)
-        await self.reply(elected, Passed(term=self.term))
+        await self.reply(elected, Ack(term=self.term))
         if elected.term != self.term:
             return
         if elected.leader == self.node_id:
             await self.end_circuit(elected)
-        elif self.node_id not in elected.passed:
+        elif self.node_id not in elected.visited:
             if self.leader != elected.leader:
                 self.emit(LeaderSeen(term=elected.term, leader=elected.leader))
             self.leader = elected.leader
             self.suspicion.hear(elected.leader)
-            passed = [*elected.passed, self.node_id]
-            announcement = Elected(term=elected.term, leader=elected.leader, circuit=elected.circuit, passed=passed)
+            passed = [*elected.visited, self.node_id]
+            announcement = Elected(term=elected.term, leader=elected.leader, circuit=elected.circuit, visited=passed)
             await self.pass_on(announcement)
 
     async def end_circuit(self, elected: Elected) -> None:
         """Serve if a majority has passed the announcement on, and answer the clients that waited for it."""
         if self.leader != self.node_id or elected.term != self.term:
             return
-        for member in elected.passed:
+        for member in elected.visited:
             self.circuits.record_answer(member, elected.circuit)
         if not self.circuits.confirm(self.is_quorum):
             return

@@ -31,18 +31,18 @@ class Stamp(NamedTuple):
     actor: Actor
 
 
-class Latest(msgspec.Struct, frozen=True, tag=True):
+class LwwRegister(msgspec.Struct, frozen=True, tag=True):
     """A register in which the last writer wins: of two concurrent writes, only one is kept.
 
     Lamport clocks decide who is last (L. Lamport, 1978), or the clocks of the nodes.
     """
 
-    stamp: Stamp = Stamp(0.0, "")
+    timestamp: Stamp = Stamp(0.0, "")
     value: Any = None
 
     def merge(self, other: Self) -> Self:
         """Return the one with the higher timestamp."""
-        return other if other.stamp > self.stamp else self
+        return other if other.timestamp > self.timestamp else self
 
     def read(self) -> Any:
         """Return what a client reads."""
@@ -64,7 +64,7 @@ class Item(NamedTuple):
 class Dotted(msgspec.Struct, frozen=True, tag=True):
     """Items, and how many updates of each actor are known here. An actor and a counter, a *dot*, name one update.
 
-    Suppose that `known` is {"a": 2}, and `items` has only the dot ("a", 2). Then this replica has seen ("a", 1), and
+    Suppose that `context` is {"a": 2}, and `items` has only the dot ("a", 2). Then this replica has seen ("a", 1), and
     has removed or replaced it. A merge must not bring that item back. But ("a", 3) is new here, so a merge adds it.
 
     A removed item therefore needs no marker, or tombstone (A. Bieniusa and others, "An Optimized Conflict-free
@@ -72,7 +72,7 @@ class Dotted(msgspec.Struct, frozen=True, tag=True):
     """
 
     items: tuple[Item, ...] = ()
-    known: dict[Actor, int] = {}
+    context: dict[Actor, int] = {}
 
     def merge(self, other: Self) -> Self:
         """Return the items that both have, and those that one has and the other does not know."""
@@ -84,20 +84,20 @@ class Dotted(msgspec.Struct, frozen=True, tag=True):
         # Add the items that we have never seen. This adds none twice, because we know every item that we have.
         items += [item for item in other.items if not self.knows(item)]
 
-        actors = sorted(self.known.keys() | other.known.keys())
-        known = {actor: max(self.known.get(actor, 0), other.known.get(actor, 0)) for actor in actors}
+        actors = sorted(self.context.keys() | other.context.keys())
+        known = {actor: max(self.context.get(actor, 0), other.context.get(actor, 0)) for actor in actors}
         return type(self)(tuple(sorted(items, key=Item.dot)), known)
 
     def knows(self, item: Item) -> bool:
         """Return whether the update that added this item is known here."""
-        return self.known.get(item.actor, 0) >= item.counter
+        return self.context.get(item.actor, 0) >= item.counter
 
     def with_item(self, actor: Actor, value: Any, replaced: tuple[Item, ...]) -> Self:
         """Return this state with a new item in place of others."""
-        counter = self.known.get(actor, 0) + 1
+        counter = self.context.get(actor, 0) + 1
         items = [item for item in self.items if item not in replaced]
         items.append(Item(actor, counter, value))
-        return type(self)(tuple(sorted(items, key=Item.dot)), {**self.known, actor: counter})
+        return type(self)(tuple(sorted(items, key=Item.dot)), {**self.context, actor: counter})
 
 
 class Siblings(Dotted, frozen=True, tag=True):
@@ -117,7 +117,7 @@ class Siblings(Dotted, frozen=True, tag=True):
         return values[0] if len(values) == 1 else {"siblings": values}
 
 
-class Elements(Dotted, frozen=True, tag=True):
+class OrSet(Dotted, frozen=True, tag=True):
     """A set. A remove only affects the adds that it knows, so a concurrent add wins (Shapiro's OR-Set)."""
 
     def add(self, actor: Actor, element: Any) -> Self:
@@ -129,7 +129,7 @@ class Elements(Dotted, frozen=True, tag=True):
 
     def remove(self, element: Any) -> Self:
         """Return this state without the element."""
-        return type(self)(tuple(item for item in self.items if item.value != element), self.known)
+        return type(self)(tuple(item for item in self.items if item.value != element), self.context)
 
     def read(self) -> Any:
         """Return the elements, each once, in the same order on all nodes."""
@@ -168,7 +168,7 @@ class Counter(msgspec.Struct, frozen=True, tag=True):
         return sum(added - subtracted for added, subtracted in self.slots.values())
 
 
-State = Latest | Siblings | Elements | Counter
+State = LwwRegister | Siblings | OrSet | Counter
 
 
 def merge_states(one: State | None, other: State | None) -> State | None:

@@ -49,7 +49,7 @@ from chaosctl.node.role import Role
 from chaosctl.node.shapes import Countdown, Table, Value
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.client_cards import confirmed_writes
-from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, Stamp, State, merge_states
+from chaosctl.patterns.replication.crdt import Counter, LwwRegister, OrSet, Siblings, Stamp, State, merge_states
 from chaosctl.patterns.replication.key_value import Read, ReadOk, Write, WriteOk
 
 # Messages: clients' for sets and counters, then those of the paper. Read and write are in key_value.py.
@@ -113,7 +113,7 @@ class Store(Message):
     key: str
     state: State
 
-    caption = "store {key}, timestamp {state.stamp}"
+    caption = "store {key}, timestamp {state.timestamp}"
 
 
 class StoreOk(Message):
@@ -128,33 +128,33 @@ class Hint(Message):
     """A coordinator gives its hinted handoff an update that the replica `replica` has not confirmed."""
 
     round: int
-    replica: str = msgspec.field(name="home")
+    replica: str
     key: str
     state: State
 
-    caption = "hint for {home}"
+    caption = "hint for {replica}"
 
 
 class HintOk(Message):
     """The hint is on disk."""
 
     round: int
-    replica: str = msgspec.field(name="home")
+    replica: str
 
     caption = "hint ok"
 
 
-class HandBack(Message):
+class DeliverHint(Message):
     """You have missed this update."""
 
     key: str
     state: State
 
-    caption = "hand off {key}, timestamp {state.stamp}"
+    caption = "deliver hint {key}, timestamp {state.timestamp}"
     is_periodic = True
 
 
-class HandBackOk(Message):
+class DeliverHintOk(Message):
     """The update is on disk here."""
 
     is_periodic = True
@@ -169,7 +169,7 @@ class Push(Message):
     is_periodic = True
 
 
-class Newer(Message):
+class Repair(Message):
     """Newer states than yours: the answer to `Push`, or a read repair."""
 
     states: dict[str, State]
@@ -206,10 +206,10 @@ class Stored(Event):
     caption = "stores key {key}: {value}"
 
 
-class HandedBack(Event):
+class HintDelivered(Event):
     """Hinted handoff brought a replica an update that it had missed."""
 
-    home: str
+    replica: str
     key: str
 
 
@@ -236,7 +236,7 @@ class Round:
 
 
 UpdateRequest = Write | Increment | Add | Remove
-StateT = TypeVar("StateT", Latest, Siblings, Elements, Counter)
+StateT = TypeVar("StateT", LwwRegister, Siblings, OrSet, Counter)
 
 MIN_TICK_S = 1e-6
 """The least time between two timestamps of a node, so that they differ even if its clock has not advanced."""
@@ -257,7 +257,7 @@ def full_key(client_key: int | str) -> str:
 def report_loser(role: Role, key: str, merged: State, *states: State | None) -> None:
     """Report the value of a register that a merge has dropped, so that chaosctl can tell whether an older one won."""
     for state in states:
-        if isinstance(state, Latest) and state != merged:
+        if isinstance(state, LwwRegister) and state != merged:
             role.emit(Superseded(key=key.removeprefix("key/"), value=state.value, winner=merged.read()))
 
 
@@ -288,7 +288,7 @@ class Replica(Role["EventualOptions"]):
     @only_in_play
     def variables(self) -> dict[str, Any]:
         def version(state: State) -> str:
-            return f"version {state.stamp.time:g}" if isinstance(state, Latest) else ""
+            return f"version {state.timestamp.time:g}" if isinstance(state, LwwRegister) else ""
 
         keys = Table("key/", State, lambda state: state.read(), label="key", note=version)
         return {"keys": keys, "next gossip": Countdown(self.gossip)}
@@ -307,8 +307,10 @@ class Replica(Role["EventualOptions"]):
             state = siblings.write(self.actor, write.value)
             await self.update(write, state, WriteOk(), replaced)
         else:
-            latest = self.known_state(write, Latest)
-            await self.update(write, Latest(self.next_stamp(latest.stamp), write.value), WriteOk(), [latest.value])
+            latest = self.known_state(write, LwwRegister)
+            await self.update(
+                write, LwwRegister(self.next_stamp(latest.timestamp), write.value), WriteOk(), [latest.value]
+            )
 
     async def on_increment(self, increment: Increment) -> None:
         """Add the amount to this actor's sums."""
@@ -317,12 +319,12 @@ class Replica(Role["EventualOptions"]):
 
     async def on_add(self, add: Add) -> None:
         """Add the element."""
-        elements = self.known_state(add, Elements)
+        elements = self.known_state(add, OrSet)
         await self.update(add, elements.add(self.actor, add.element), AddOk())
 
     async def on_remove(self, remove: Remove) -> None:
         """Remove the element, as far as this node knows it."""
-        elements = self.known_state(remove, Elements)
+        elements = self.known_state(remove, OrSet)
         if remove.element not in elements.read():
             raise RpcError(ErrorCode.KEY_DOES_NOT_EXIST, "this replica has not seen that element")
         await self.update(remove, elements.remove(remove.element), RemoveOk())
@@ -453,7 +455,7 @@ class Replica(Role["EventualOptions"]):
         newest = self.merge_all(round_.answers.values())
         for replica, state in round_.answers.items():
             if newest is not None and state != newest:
-                await self.send(replica, Newer(states={round_.key: newest}))
+                await self.send(replica, Repair(states={round_.key: newest}))
 
     # The replica.
 
@@ -466,10 +468,10 @@ class Replica(Role["EventualOptions"]):
         await self.merge_in({store.key: store.state})
         await self.reply(store, StoreOk(round=store.round))
 
-    async def on_hand_back(self, hint: HandBack) -> None:
+    async def on_deliver_hint(self, hint: DeliverHint) -> None:
         """Merge an update that this node has missed."""
         await self.merge_in({hint.key: hint.state})
-        await self.reply(hint, HandBackOk())
+        await self.reply(hint, DeliverHintOk())
 
     async def merge_in(self, states: dict[str, State]) -> None:
         """Merge states into the copies here, and return when they are on disk."""
@@ -526,11 +528,11 @@ class Replica(Role["EventualOptions"]):
                 missed[key] = merged
         await self.merge_in(push.states)
         if missed:
-            await self.reply(push, Newer(states=missed))
+            await self.reply(push, Repair(states=missed))
 
-    async def on_newer(self, newer: Newer) -> None:
+    async def on_repair(self, repair: Repair) -> None:
         """Merge what is newer."""
-        await self.merge_in(newer.states)
+        await self.merge_in(repair.states)
 
 
 # Hinted handoff (the paper's section 4.6). As in Cassandra, the coordinator's node keeps the hints.
@@ -583,15 +585,15 @@ class Handoff(Role["EventualOptions"]):
         """Send a replica its hints one by one. Stop if it does not answer."""
         hints = {name: missed for name, missed in self.hints.items() if missed.replica == replica}
         for name, missed in hints.items():
-            request = HandBack(key=missed.key, state=missed.state)
+            request = DeliverHint(key=missed.key, state=missed.state)
             try:
-                await self.rpc(replica, request, self.options.replica_timeout, HandBackOk)
+                await self.rpc(replica, request, self.options.replica_timeout, DeliverHintOk)
             except RpcError:
                 return
             if self.hints[name] == missed:  # Else it has missed another update meanwhile.
                 del self.hints[name]
                 self.store.delete(name)
-                self.emit(HandedBack(home=replica, key=missed.key.removeprefix("key/")))
+                self.emit(HintDelivered(replica=replica, key=missed.key.removeprefix("key/")))
 
 
 # The pattern: options, checks, and what else a run needs to know.

@@ -1,7 +1,7 @@
 """Broken variants: common bugs with eventual consistency; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
-from chaosctl.patterns.replication.crdt import Latest, State, merge_states
+from chaosctl.patterns.replication.crdt import LwwRegister, State, merge_states
 from chaosctl.patterns.replication.eventual import Handoff, Hint, HintOk, MissedUpdate, Replica
 
 
@@ -12,7 +12,11 @@ class TiesByArrival(Replica):
 
     def merge(self, one: State | None, other: State) -> State:
         """Ignore the writer in the timestamp."""
-        if isinstance(one, Latest) and isinstance(other, Latest) and one.stamp.time == other.stamp.time:
+        if (
+            isinstance(one, LwwRegister)
+            and isinstance(other, LwwRegister)
+            and one.timestamp.time == other.timestamp.time
+        ):
             return one
         return merge_states(one, other) or other
 

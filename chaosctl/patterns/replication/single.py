@@ -33,7 +33,7 @@ class SingleOptions(Options, frozen=True):
     """How long the other nodes wait for the one that stores the data."""
 
 
-class CameBack(Event):
+class Recovered(Event):
     """The node restarted, and found data on its disk."""
 
 
@@ -43,7 +43,7 @@ class Server(Role[SingleOptions]):
     async def start(self) -> None:
         """Restart with what was synced."""
         if self.store.scan("key/", Any):
-            self.emit(CameBack())
+            self.emit(Recovered())
 
     @only_in_play
     def variables(self) -> dict[str, Any]:

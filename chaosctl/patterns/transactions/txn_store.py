@@ -64,7 +64,7 @@ class TxnOk(Message):
     caption = "txn ok"
 
 
-class Since(Message):
+class CatchUp(Message):
     """A node asks for the transactions after this number."""
 
     number: int
@@ -72,7 +72,7 @@ class Since(Message):
     caption = "catch up after {number}"
 
 
-class SinceOk(Message):
+class CatchUpOk(Message):
     """The changes of all later transactions, in order."""
 
     log: list[Changes]
@@ -87,7 +87,7 @@ class TxnStoreOptions(Options, frozen=True):
     """How long the other nodes wait for the first one, which stores the data."""
 
 
-class CameBack(Event):
+class Recovered(Event):
     """The node restarted, and found transactions on its disk."""
 
 
@@ -111,7 +111,7 @@ class TxnStore(Role[TxnStoreOptions]):
         self.copy: Changes = {}
         self.copied_up_to = 0  # The number of the last transaction in the copy.
         if self.log_length:
-            self.emit(CameBack())
+            self.emit(Recovered())
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
@@ -131,13 +131,13 @@ class TxnStore(Role[TxnStoreOptions]):
             answer = response.txn
         await self.reply(request, TxnOk(txn=answer))
 
-    async def on_since(self, since: Since) -> None:
+    async def on_catch_up(self, request: CatchUp) -> None:
         """Return the later transactions once they are on disk."""
         assert self.node_id == self.nodes[0], "only the first node has the log"
-        numbers = range(since.number + 1, self.log_length + 1)
+        numbers = range(request.number + 1, self.log_length + 1)
         log = [self.store.get(f"log/{number:09}", Changes) for number in numbers]
         await self.store.sync("tell")  # Sync before we tell others: a copy must not show what a crash can take back.
-        await self.reply(since, SinceOk(log=log))
+        await self.reply(request, CatchUpOk(log=log))
 
     async def execute(self, operations: list[MicroOperation]) -> list[MicroOperation]:
         """Run a transaction. There is no `await` between its first read and its last write, so it is isolated.
@@ -191,7 +191,7 @@ class TxnStore(Role[TxnStoreOptions]):
         `keys` are the keys that the read needs. Only the broken variant `Fractured` uses them.
         """
         after = self.copied_up_to
-        answer = await self.rpc(self.nodes[0], Since(number=after), self.timer("request_timeout"), SinceOk)
+        answer = await self.rpc(self.nodes[0], CatchUp(number=after), self.timer("request_timeout"), CatchUpOk)
         if answer.log and self.copied_up_to > after:
             self.emit(FetchedTwice())
         for number, changes in enumerate(answer.log, after + 1):
@@ -246,7 +246,7 @@ class Fractured(TxnStore):
     async def catch_up(self, keys: set[str]) -> None:
         """Fetch one key after the other."""
         for key in sorted(keys):
-            answer = await self.rpc(self.nodes[0], Since(number=0), self.timer("request_timeout"), SinceOk)
+            answer = await self.rpc(self.nodes[0], CatchUp(number=0), self.timer("request_timeout"), CatchUpOk)
             for changes in answer.log:
                 if key in changes:
                     self.copy[key] = changes[key]

@@ -96,7 +96,7 @@ class EntryAppended(LogEvent, tag="appended"):
     """A node saved an entry."""
 
     term: int
-    before: int
+    prev_term: int
     """The term of the previous entry."""
     command: Any
 
@@ -105,7 +105,7 @@ class EntryCommitted(LogEvent, tag="committed"):
     """A node found out that an entry is committed."""
 
     term: int
-    by: int
+    current_term: int
     """The term of the leader that committed it."""
 
 
@@ -119,7 +119,7 @@ class SnapshotInstalled(LogEvent, tag="installed"):
     """A snapshot replaced all entries up to `index`."""
 
 
-class LeadsWith(RecordedEvent):
+class LeaderLog(RecordedEvent):
     """A new leader described the log with which it begins its term."""
 
     term: int

@@ -48,10 +48,10 @@ class Superseded(RecordedEvent):
     winner: Any
 
 
-class HandedBack(RecordedEvent):
-    """A node had kept a write for the unreachable replica `home`, and has now delivered it (hinted handoff)."""
+class HintDelivered(RecordedEvent):
+    """A node had kept a write for the unreachable `replica`, and has now delivered it (hinted handoff)."""
 
-    home: str
+    replica: str
     key: int | str
 
 

@@ -14,6 +14,7 @@ Two kinds of delivery are omitted. A reply to a client already shows as the comp
 services of an application, a delivery is shown only if a fault affected it.
 """
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from heapq import merge
@@ -36,6 +37,9 @@ from chaosctl.support.units import NS_PER_S
 
 MAX_VALUE_CHARS = 72
 """Applies to message bodies, event fields and operation values."""
+
+_BALLOT = re.compile(r'\[(\d+),"(n\d+)"\]')
+"""Matches the JSON of a ballot, which all reports write as 2.n1."""
 
 MIN_ACTOR_COLUMNS = 4
 MAX_COMMENT_COLUMNS = 120
@@ -164,7 +168,8 @@ def _body_text(row: MessageRow) -> str:
 
 
 def _fields_text(fields: Mapping[str, object]) -> str:
-    return printable(", ".join(f"{key} {printable_json(value)}" for key, value in fields.items()), MAX_VALUE_CHARS)
+    text = ", ".join(f"{key} {printable_json(value)}" for key, value in fields.items())
+    return printable(_BALLOT.sub(r"\1.\2", text), MAX_VALUE_CHARS)
 
 
 def _value_suffix(value: object) -> str:

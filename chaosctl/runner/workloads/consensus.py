@@ -90,7 +90,7 @@ class Consensus(Workload):
 
     def request(self, invocation: Invocation) -> Body:
         if invocation.f == "learn":
-            return {"type": "what_is_chosen"}
+            return {"type": "get_chosen"}
         return {"type": "propose", "value": invocation.value}
 
     def outcome(self, invocation: Invocation, reply: Body) -> Outcome:

@@ -2,7 +2,7 @@
 
 Each of the CASES splits the nodes in another way, and is the prefix of two experiments, which end in `no-quorum`
 and `majority-quorum`. An account is a list of `Entry(number, amount)`. A new leader takes it over with
-`Ask`, and replicas answer with what they `Have`.
+`Prepare`, and replicas answer with a `Promise`.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
@@ -16,13 +16,13 @@ from chaosctl.node.messages import RpcError
 from chaosctl.patterns.composite.split_brain import (
     Account,
     Append,
-    Appended,
-    Ask,
+    AppendOk,
     Balance,
     BalanceOk,
     Entry,
-    Have,
     PendingReply,
+    Prepare,
+    Promise,
     SplitBrainOptions,
 )
 from tests.conftest import text_of
@@ -111,9 +111,9 @@ async def start_account(**options):
 @pytest.mark.trio
 async def test_replica_refuses_entries_below_its_promise():
     role, calls = await start_account()
-    await role.on_ask(Ask(src="n4", msg_id=1, term=13))
-    await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[Entry(1, 5)]))
-    assert calls.replied == [Have(term=13, entries_term=0, entries=[]), Appended(term=13, have=0)]
+    await role.on_prepare(Prepare(src="n4", msg_id=1, term=13))
+    await role.on_append(Append(src="n5", msg_id=2, term=9, prefix_length=0, entries=[Entry(1, 5)]))
+    assert calls.replied == [Promise(term=13, entries_term=0, entries=[]), AppendOk(term=13, length=0)]
     assert role.ledger.entries == []
 
 
@@ -121,10 +121,10 @@ async def test_replica_refuses_entries_below_its_promise():
 async def test_stale_append_does_not_truncate():
     role, calls = await start_account()
     first, second = Entry(1, 5), Entry(2, 6)
-    await role.on_append(Append(src="n5", msg_id=1, term=9, after=0, entries=[first, second]))
-    await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[first]))
+    await role.on_append(Append(src="n5", msg_id=1, term=9, prefix_length=0, entries=[first, second]))
+    await role.on_append(Append(src="n5", msg_id=2, term=9, prefix_length=0, entries=[first]))
     assert role.ledger.entries == [first, second]
-    assert calls.replied[-1] == Appended(term=9, have=2)
+    assert calls.replied[-1] == AppendOk(term=9, length=2)
 
 
 @pytest.mark.trio
@@ -153,7 +153,7 @@ async def test_failed_failover_does_not_cancel_a_newer_one():
 async def test_term_is_taken_over_once():
     role, calls = await start_account(quorum="none")
     role.promised = 9
-    calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
+    calls.sleep = lambda _seconds: role.on_promise(Promise(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)
     role.ledger.append([Entry(2, 6)])
     calls.sleep = None  # A second failover would call this and raise.
@@ -186,9 +186,9 @@ async def test_long_backlog_is_sent_again_only_after_an_answer():
     role.promised = role.led_term = 9
     role.ledger.append([Entry(number, 1) for number in range(1000)])
     await role.send_entries()
-    assert role.append_for("n1") == Append(term=9, after=1000, entries=[])
-    await role.on_appended(Appended(src="n1", term=9, have=0))
-    assert role.append_for("n1") == Append(term=9, after=0, entries=role.ledger.entries)
+    assert role.append_for("n1") == Append(term=9, prefix_length=1000, entries=[])
+    await role.on_append_ok(AppendOk(src="n1", term=9, length=0))
+    assert role.append_for("n1") == Append(term=9, prefix_length=0, entries=role.ledger.entries)
 
 
 @pytest.mark.thorough

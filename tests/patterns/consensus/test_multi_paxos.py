@@ -8,8 +8,8 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 
 import pytest
 
-from chaosctl.patterns.consensus.multi_paxos import AcceptSlot, LogAcceptor, MultiPaxosOptions, PrepareLog, PromiseLog
-from chaosctl.patterns.consensus.state_machine import EMPTY_SNAPSHOT, Command, Machine, Snapshotted
+from chaosctl.patterns.consensus.multi_paxos import Accept, LogAcceptor, MultiPaxosOptions, Prepare, Promise
+from chaosctl.patterns.consensus.state_machine import EMPTY_SNAPSHOT, Command, Compact, Machine
 from chaosctl.patterns.replication.key_value import ReadOk
 from chaosctl.support.errors import BadInput
 from tests.patterns.fake_calls import FakeCalls
@@ -61,11 +61,11 @@ async def test_promise_reports_the_snapshot_slot():
     calls = FakeCalls("n1", ["n1", "n2", "n3"], MultiPaxosOptions(), ["acceptor", "proposer", "store"])
     role = await start_acceptor(calls)
     for slot in (1, 2, 3):
-        await role.on_accept_slot(AcceptSlot(src="n2", ballot=(1, "n2"), slot=slot, command=WRITE))
-    await role.on_snapshotted(Snapshotted(src="n1", slot=2))
+        await role.on_accept(Accept(src="n2", ballot=(1, "n2"), slot=slot, command=WRITE))
+    await role.on_compact(Compact(src="n1", slot=2))
     role = await start_acceptor(calls)
-    await role.on_prepare_log(PrepareLog(src="n3", ballot=(2, "n3"), first=1))
-    assert calls.replied[-1] == PromiseLog(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
+    await role.on_prepare(Prepare(src="n3", ballot=(2, "n3"), first_slot=1))
+    assert calls.replied[-1] == Promise(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
 
 
 def test_snapshot_keeps_replies_for_retries():

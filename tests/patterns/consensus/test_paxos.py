@@ -13,6 +13,7 @@ from chaosctl.patterns.consensus.paxos import (
     Acceptor,
     Learn,
     Learner,
+    Nack,
     PaxosOptions,
     Prepare,
     Promise,
@@ -20,8 +21,7 @@ from chaosctl.patterns.consensus.paxos import (
     Propose,
     ProposeOk,
     Proposer,
-    Refused,
-    Remind,
+    QueryAccepted,
 )
 from chaosctl.support.errors import BadInput
 from tests.patterns.fake_calls import FakeCalls
@@ -95,7 +95,7 @@ async def test_acceptor_refuses_lower_ballots_and_repeats_its_promise():
     await role.on_prepare(Prepare(src="n2", ballot=(2, "n2")))
     await role.on_accept(Accept(src="n2", ballot=(1, "n2"), value=7))
     promise = Promise(ballot=(2, "n3"))
-    refused = [Refused(ballot=(2, "n2"), promised=(2, "n3")), Refused(ballot=(1, "n2"), promised=(2, "n3"))]
+    refused = [Nack(ballot=(2, "n2"), promised=(2, "n3")), Nack(ballot=(1, "n2"), promised=(2, "n3"))]
     assert calls.replied == [promise, promise, *refused]
 
 
@@ -110,7 +110,7 @@ async def test_acceptor_keeps_promise_and_proposal_over_a_restart():
     await restarted.on_prepare(Prepare(src="n3", ballot=(4, "n3")))
     accepted = Proposal((3, "n2"), 7)
     assert calls.replied == [
-        Refused(ballot=(2, "n1"), promised=(3, "n2")),
+        Nack(ballot=(2, "n1"), promised=(3, "n2")),
         Promise(ballot=(4, "n3"), accepted=accepted),
     ]
 
@@ -120,7 +120,7 @@ async def test_acceptor_that_accepts_has_promised_that_ballot_too():
     role, calls = await start_acceptor()
     await role.on_accept(Accept(src="n3", ballot=(2, "n3"), value=7))
     await role.on_accept(Accept(src="n1", ballot=(1, "n1"), value=8))
-    assert calls.replied[-1] == Refused(ballot=(1, "n1"), promised=(2, "n3"))
+    assert calls.replied[-1] == Nack(ballot=(1, "n1"), promised=(2, "n3"))
 
 
 @pytest.mark.trio
@@ -128,8 +128,8 @@ async def test_acceptor_syncs_before_it_reminds_a_learner():
     role, calls = await start_acceptor()
     await role.on_accept(Accept(src="n3", ballot=(2, "n3"), value=7))
     calls.log.clear()
-    await role.on_remind(Remind(src="n2"))
-    assert [entry[:2] for entry in calls.log] == [("sync", "remind"), ("reply", "n2")]
+    await role.on_query_accepted(QueryAccepted(src="n2"))
+    assert [entry[:2] for entry in calls.log] == [("sync", "query_accepted"), ("reply", "n2")]
 
 
 @pytest.mark.trio
@@ -171,7 +171,7 @@ async def test_refused_proposer_retries_once_with_a_higher_ballot():
     role, calls = await start_proposer(value=9)
     beaten = role.ballot
     for acceptor in ("n2", "n3"):
-        await role.on_refused(Refused(src=acceptor, ballot=beaten, promised=(6, "n3")))
+        await role.on_nack(Nack(src=acceptor, ballot=beaten, promised=(6, "n3")))
     assert role.ballot == (7, "n1")
     assert len(calls.first_arguments("sleep")) == 1
 
@@ -220,7 +220,7 @@ def test_distinguished_learner_collects_acceptances_and_informs_the_others(simul
     run = simulate(ROLES_APART, seed=1, overrides=['system.options.learners="distinguished"'])
     rows = [row for row in sent_messages(run) if row.time < DECIDED_NS]
     assert [row.dest for row in rows if row.type == "learn"] == ["l1"] * 3
-    assert [(row.src, row.dest) for row in rows if row.type == "inform"] == [("l1", "l2")]
+    assert [(row.src, row.dest) for row in rows if row.type == "chosen"] == [("l1", "l2")]
     assert run.outcomes("learn") == ["ok", "ok"]
 
 

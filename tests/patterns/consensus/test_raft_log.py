@@ -1,6 +1,6 @@
 """What Raft's log replication promises (Ongaro and Ousterhout 2014, sections 5.3 and 5.4).
 
-A, B and C are log entries of the terms 1, 2 and 3. Indexes start at 1. For a read, `AskSlot` asks the leader
+A, B and C are log entries of the terms 1, 2 and 3. Indexes start at 1. For a read, `ReadIndex` asks the leader
 which index must be applied first.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
@@ -9,7 +9,7 @@ Tests of one role call its handlers directly. `calls` stands in for its node, an
 import pytest
 
 from chaosctl.patterns.consensus.raft import Appended, AppendEntries, Entry, RaftLogOptions, Replica
-from chaosctl.patterns.consensus.state_machine import AskSlot, Command, SlotIs, Submit
+from chaosctl.patterns.consensus.state_machine import Command, ReadIndex, ReadIndexOk, Submit
 from tests.patterns.fake_calls import FakeCalls
 
 A, B, C = (Entry(term, Command("c1", term, "write", 0, term)) for term in (1, 2, 3))
@@ -39,7 +39,15 @@ async def start_leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
 
 def append_request(entries: list[Entry], previous: tuple[int, int], term: int = 3, committed: int = 0) -> AppendEntries:
     """Return a request from n2. `previous` is the (term, index) of the entry before `entries`."""
-    return AppendEntries(src="n2", term=term, round=1, prev_log=previous, entries=entries, leader_commit=committed)
+    return AppendEntries(
+        src="n2",
+        term=term,
+        round=1,
+        prev_log_index=previous[1],
+        prev_log_term=previous[0],
+        entries=entries,
+        leader_commit=committed,
+    )
 
 
 # One replica.
@@ -105,7 +113,7 @@ async def test_leader_goes_back_to_where_a_follower_agrees():
     role, calls = await start_leader(A, B, term=4)
     await role.on_appended(Appended(src="n2", term=4, round=1, success=False, index=0))
     sent = calls.sent_of_type(AppendEntries)
-    assert [body.prev_log for body in sent] == [(0, 0)]
+    assert [(body.prev_log_term, body.prev_log_index) for body in sent] == [(0, 0)]
     assert [entry.term for entry in sent[0].entries] == [1, 2, 4]
 
 
@@ -121,19 +129,19 @@ async def test_command_that_is_under_way_is_not_appended_twice():
 async def test_heartbeat_round_confirms_only_earlier_reads():
     role, calls = await start_leader(A, B, term=4)
     await role.leadership.begin_round()
-    await role.on_ask_slot(AskSlot(src="n3", client="c1", number=1))
+    await role.on_read_index(ReadIndex(src="n3", client="c1", number=1))
     await role.on_appended(Appended(src="n2", term=4, round=1, success=True, index=3))
     assert not calls.replied
-    await role.on_ask_slot(AskSlot(src="n3", client="c1", number=2))
+    await role.on_read_index(ReadIndex(src="n3", client="c1", number=2))
     await role.on_appended(Appended(src="n2", term=4, round=2, success=True, index=3))
-    assert calls.replied == [SlotIs(client="c1", number=1, slot=3)]
+    assert calls.replied == [ReadIndexOk(client="c1", number=1, slot=3)]
 
 
 @pytest.mark.trio
 async def test_reads_that_arrive_during_a_round_share_the_next_one():
     role, calls = await start_leader(term=1)
     for number in range(10):
-        await role.on_ask_slot(AskSlot(src="n1", client="c1", number=number))
+        await role.on_read_index(ReadIndex(src="n1", client="c1", number=number))
     assert [append.round for append in calls.sent_of_type(AppendEntries)] == [1, 1]  # One for each follower.
     for round_ in (1, 2):
         await role.on_appended(Appended(src="n2", term=1, round=round_, success=True, index=0))
@@ -144,10 +152,10 @@ async def test_reads_that_arrive_during_a_round_share_the_next_one():
 @pytest.mark.trio
 async def test_periodic_round_replaces_the_lost_round_of_a_read():
     role, calls = await start_leader(term=1)
-    await role.on_ask_slot(AskSlot(src="n1", client="c1", number=1))
+    await role.on_read_index(ReadIndex(src="n1", client="c1", number=1))
     await role.leadership.begin_round()
     await role.on_appended(Appended(src="n2", term=1, round=2, success=True, index=1))
-    assert calls.replied == [SlotIs(client="c1", number=1, slot=1)]
+    assert calls.replied == [ReadIndexOk(client="c1", number=1, slot=1)]
 
 
 @pytest.mark.trio
@@ -164,9 +172,9 @@ async def test_commit_is_announced_only_to_a_follower_whose_client_waits(submitt
 @pytest.mark.trio
 async def test_read_waits_for_the_no_op_of_a_new_leader():
     role, calls = await start_leader(A, B, term=4)
-    await role.on_ask_slot(AskSlot(src="n3", client="c1", number=1))
+    await role.on_read_index(ReadIndex(src="n3", client="c1", number=1))
     await role.on_appended(Appended(src="n2", term=4, round=1, success=False, index=1))
-    assert (role.commit_index, calls.replied) == (0, [SlotIs(client="c1", number=1, slot=3)])
+    assert (role.commit_index, calls.replied) == (0, [ReadIndexOk(client="c1", number=1, slot=3)])
 
 
 # Whole runs.

@@ -20,10 +20,10 @@ RAFT_ELECTION = (
         (
             Edit(
                 "Voter.become_candidate",
-                "await self.broadcast(RequestVote(term=term, last_log=self.last_log))",
+                "await self.broadcast(RequestVote(term=term, last_log_index=last_index, last_log_term=last_term))",
                 """
                 await self.sync_vote()
-                await self.broadcast(RequestVote(term=term, last_log=self.last_log))
+                await self.broadcast(RequestVote(term=term, last_log_index=last_index, last_log_term=last_term))
                 """,
             ),
         ),
@@ -34,7 +34,7 @@ RAFT_ELECTION = (
         (
             Edit(
                 "Voter.on_request_vote",
-                "if self.options.check_quorum and self.hears_leader() and not request.is_handover:",
+                "if self.options.check_quorum and self.hears_leader() and not request.leader_transfer:",
                 "if False:",
             ),
         ),
@@ -96,7 +96,7 @@ PAXOS = (
         "climbs-round-by-round",
         (
             Edit(
-                "Proposer.on_refused",
+                "Proposer.on_nack",
                 "self.round = max(self.round, promised_round)",
                 "pass",
             ),

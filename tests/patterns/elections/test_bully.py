@@ -1,6 +1,6 @@
 """The bully election (Garcia-Molina 1982, section IV): single members, then whole runs.
 
-A member's rank is its number, so n5 outranks all others. `Alive` is the coordinator's heartbeat.
+A member's rank is its number, so n5 outranks all others. `Heartbeat` is the coordinator's heartbeat.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
@@ -11,7 +11,15 @@ from typing import NamedTuple
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.patterns.elections.bully import Alive, AliveAck, Answer, BullyOptions, Coordinator, Election, Member
+from chaosctl.patterns.elections.bully import (
+    Answer,
+    BullyOptions,
+    Coordinator,
+    Election,
+    Heartbeat,
+    HeartbeatAck,
+    Member,
+)
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages
@@ -137,27 +145,27 @@ async def test_announcement_of_an_older_term_is_not_obeyed():
 @pytest.mark.trio
 async def test_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
     role, calls = await start_member("n1")
-    await role.on_alive(Alive(src="n5", term=9, round=4))
-    assert calls.replied == [AliveAck(term=9, round=4)]
+    await role.on_heartbeat(Heartbeat(src="n5", term=9, round=4))
+    assert calls.replied == [HeartbeatAck(term=9, round=4)]
     assert calls.position("put", "term") < calls.position("sync", "term") < calls.position("reply", "n5")
 
 
 @pytest.mark.trio
 async def test_stale_heartbeat_confirms_no_round():
     role, calls = await start_member("n1")
-    await role.on_alive(Alive(src="n5", term=14, round=1))
-    await role.on_alive(Alive(src="n5", term=9, round=16))
-    assert calls.replied[-1] == AliveAck(term=14, round=0)
+    await role.on_heartbeat(Heartbeat(src="n5", term=14, round=1))
+    await role.on_heartbeat(Heartbeat(src="n5", term=9, round=16))
+    assert calls.replied[-1] == HeartbeatAck(term=14, round=0)
 
 
 @pytest.mark.trio
 async def test_member_remembers_its_term_after_a_restart():
     role, calls = await start_member("n1")
-    await role.on_alive(Alive(src="n5", term=9, round=1))
+    await role.on_heartbeat(Heartbeat(src="n5", term=9, round=1))
     restarted = Member(calls)
     await restarted.start()
-    await restarted.on_alive(Alive(src="n3", term=7, round=1))
-    assert (restarted.coordinator, calls.replied[-1]) == (None, AliveAck(term=9, round=0))
+    await restarted.on_heartbeat(Heartbeat(src="n3", term=7, round=1))
+    assert (restarted.coordinator, calls.replied[-1]) == (None, HeartbeatAck(term=9, round=0))
 
 
 @pytest.mark.trio
@@ -189,10 +197,10 @@ async def test_newer_term_during_announcement_stops_heartbeats():
 @pytest.mark.trio
 async def test_coordinator_serves_once_a_majority_of_all_members_answers_it():
     role, _calls = await start_coordinator("n5")
-    await role.on_alive_ack(AliveAck(src="n4", term=role.term, round=1))
-    await role.on_alive_ack(AliveAck(src="n4", term=role.term, round=1))
+    await role.on_heartbeat_ack(HeartbeatAck(src="n4", term=role.term, round=1))
+    await role.on_heartbeat_ack(HeartbeatAck(src="n4", term=role.term, round=1))
     assert not role.is_serving
-    await role.on_alive_ack(AliveAck(src="n1", term=role.term, round=1))
+    await role.on_heartbeat_ack(HeartbeatAck(src="n1", term=role.term, round=1))
     assert role.is_serving
 
 
@@ -200,12 +208,12 @@ async def test_coordinator_serves_once_a_majority_of_all_members_answers_it():
 async def test_question_is_answered_only_by_a_round_begun_after_it():
     role, calls = await start_coordinator("n5")
     for other in ("n1", "n2"):
-        await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
+        await role.on_heartbeat_ack(HeartbeatAck(src=other, term=role.term, round=1))
     await role.on_who_leads(WhoLeads(src="c1"))
-    await role.on_alive_ack(AliveAck(src="n3", term=role.term, round=1))
-    await role.on_alive_ack(AliveAck(src="n1", term=role.term, round=2))
+    await role.on_heartbeat_ack(HeartbeatAck(src="n3", term=role.term, round=1))
+    await role.on_heartbeat_ack(HeartbeatAck(src="n1", term=role.term, round=2))
     assert calls.replied == []
-    await role.on_alive_ack(AliveAck(src="n3", term=role.term, round=2))
+    await role.on_heartbeat_ack(HeartbeatAck(src="n3", term=role.term, round=2))
     assert calls.replied == [WhoLeadsOk(leader="n5", term=role.term)]
 
 
@@ -213,7 +221,7 @@ async def test_question_is_answered_only_by_a_round_begun_after_it():
 async def test_coordinator_without_a_majority_refuses_waiting_clients():
     role, calls = await start_coordinator("n5")
     for other in ("n1", "n2"):
-        await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
+        await role.on_heartbeat_ack(HeartbeatAck(src=other, term=role.term, round=1))
     await role.on_who_leads(WhoLeads(src="c1"))
     role.handle_silence()
     await calls.first_arguments("spawn")[-1]()

@@ -1,6 +1,6 @@
 """What a lease with fencing tokens promises, of a grantor, a holder, and of all together.
 
-A holder leads while a majority of the five grantors have granted its token. `asked` is the token that it last
+A holder leads while a majority of the five grantors have granted its token. `requested` is the token that it last
 asked for. A grantor's `lease` is (token, holder).
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
@@ -10,7 +10,7 @@ import pytest
 
 from chaosctl.node.messages import ErrorCode
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
-from chaosctl.patterns.elections.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseOptions, Refused, Release
+from chaosctl.patterns.elections.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseOptions, Rejected, Release
 from tests.patterns.fake_calls import FakeCalls, FakeStore
 from tests.patterns.runs import sent_messages, with_faults
 
@@ -56,8 +56,8 @@ async def test_grantor_renews_only_for_the_holder_with_a_higher_token():
     role, calls = await start_role(Grantor)
     for source, token in (("n2", 6), ("n3", 7), ("n2", 11), ("n2", 11), ("n2", 6)):
         await role.on_ask(Ask(src=source, token=token))
-    assert [type(answer) for answer in calls.replied] == [Granted, Refused, Granted, Refused, Refused]
-    assert calls.replied[1] == Refused(asked=7, token=6, holder="n2")
+    assert [type(answer) for answer in calls.replied] == [Granted, Rejected, Granted, Rejected, Rejected]
+    assert calls.replied[1] == Rejected(requested=7, token=6, holder="n2")
 
 
 @pytest.mark.trio
@@ -80,7 +80,7 @@ async def test_restarted_grantor_refuses_until_old_grants_expire():
     restarted = Grantor(calls)
     await restarted.start()
     await restarted.on_ask(Ask(src="n3", token=12))
-    assert calls.replied[-1] == Refused(asked=12, token=6, holder="")
+    assert calls.replied[-1] == Rejected(requested=12, token=6, holder="")
     await restarted.end_recovery()
     await restarted.on_ask(Ask(src="n3", token=12))
     assert calls.replied[-1] == Granted(token=12)
@@ -144,7 +144,7 @@ async def test_holder_releases_the_grants_of_a_minority():
     await role.request_lease()
     await role.on_granted(Granted(src="n1", token=role.request.token))
     for grantor in ("n2", "n3", "n4"):
-        await role.on_refused(Refused(src=grantor, asked=role.request.token, token=3, holder="n4"))
+        await role.on_rejected(Rejected(src=grantor, requested=role.request.token, token=3, holder="n4"))
     assert calls.sent_of_type(Release) == [Release(token=role.request.token)] * 5
 
 
@@ -153,7 +153,7 @@ async def test_leading_holder_releases_nothing_when_its_renewal_is_refused():
     role, calls = await start_leading_holder()
     await role.request_lease()
     for grantor in ("n2", "n3", "n4"):
-        await role.on_refused(Refused(src=grantor, asked=role.request.token, token=3, holder="n4"))
+        await role.on_rejected(Rejected(src=grantor, requested=role.request.token, token=3, holder="n4"))
     assert not calls.sent_of_type(Release)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from chaosctl.node.messages import ErrorCode
 from chaosctl.patterns.consensus.raft import Replica
-from chaosctl.patterns.consensus.state_machine import LeaderIs
+from chaosctl.patterns.consensus.state_machine import LeaderUpdate
 from chaosctl.patterns.elections.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.patterns.elections.raft_election import (
     LEADER,
@@ -78,7 +78,7 @@ async def start_leader(options: RaftOptions = PLAIN) -> tuple[Voter, FakeCalls]:
 @pytest.mark.trio
 async def test_voter_syncs_before_it_grants_a_vote():
     role, calls = await start_voter()
-    await role.on_request_vote(RequestVote(src="n2", term=1, last_log=(0, 1)))
+    await role.on_request_vote(RequestVote(src="n2", term=1, last_log_index=1, last_log_term=0))
     assert calls.replied == [Vote(term=1, granted=True)]
     assert calls.position("put", "vote") < calls.position("sync", "vote") < calls.position("reply", "n2")
 
@@ -87,18 +87,18 @@ async def test_voter_syncs_before_it_grants_a_vote():
 async def test_voter_votes_once_a_term_and_for_the_same_candidate_again():
     role, calls = await start_voter()
     for candidate in ("n2", "n3", "n2"):
-        await role.on_request_vote(RequestVote(src=candidate, term=1, last_log=(0, 1)))
+        await role.on_request_vote(RequestVote(src=candidate, term=1, last_log_index=1, last_log_term=0))
     assert [vote.granted for vote in calls.replied] == [True, False, True]
 
 
 @pytest.mark.trio
 async def test_voter_remembers_its_vote_after_a_restart():
     role, calls = await start_voter()
-    await role.on_request_vote(RequestVote(src="n2", term=4, last_log=(0, 1)))
+    await role.on_request_vote(RequestVote(src="n2", term=4, last_log_index=1, last_log_term=0))
     restarted = Voter(calls)
     await restarted.start()
     calls.log.clear()
-    await restarted.on_request_vote(RequestVote(src="n3", term=4, last_log=(0, 1)))
+    await restarted.on_request_vote(RequestVote(src="n3", term=4, last_log_index=1, last_log_term=0))
     assert calls.replied == [Vote(term=4, granted=False)]
 
 
@@ -106,7 +106,7 @@ async def test_voter_remembers_its_vote_after_a_restart():
 async def test_candidate_of_an_older_term_is_refused_and_told_the_newer():
     role, calls = await start_voter()
     await role.on_heartbeat(Heartbeat(src="n3", term=7, round=1))
-    await role.on_request_vote(RequestVote(src="n2", term=6, last_log=(0, 1)))
+    await role.on_request_vote(RequestVote(src="n2", term=6, last_log_index=1, last_log_term=0))
     assert calls.replied[-1] == Vote(term=7, granted=False)
 
 
@@ -140,25 +140,25 @@ async def test_candidate_stores_its_vote_before_it_sends():
 @pytest.mark.trio
 async def test_voter_refuses_a_stale_log_but_adopts_the_term():
     role, calls = await start_voter()
-    await role.on_request_vote(RequestVote(src="n2", term=3, last_log=(0, 0)))
-    await role.on_request_pre_vote(RequestPreVote(src="n2", term=4, last_log=(0, 0)))
+    await role.on_request_vote(RequestVote(src="n2", term=3, last_log_index=0, last_log_term=0))
+    await role.on_request_pre_vote(RequestPreVote(src="n2", term=4, last_log_index=0, last_log_term=0))
     assert calls.replied == [Vote(term=3, granted=False), PreVote(term=3, granted=False)]
 
 
 @pytest.mark.trio
 async def test_vote_in_a_newer_term_takes_one_sync():
     role, calls = await start_voter()
-    await role.on_request_vote(RequestVote(src="n2", term=3, last_log=(0, 1)))
+    await role.on_request_vote(RequestVote(src="n2", term=3, last_log_index=1, last_log_term=0))
     assert calls.first_arguments("sync") == ["vote"]
 
 
 @pytest.mark.trio
 async def test_refused_vote_does_not_reset_the_election_timer():
     role, calls = await start_voter()
-    await role.on_request_vote(RequestVote(src="n2", term=1, last_log=(0, 1)))
+    await role.on_request_vote(RequestVote(src="n2", term=1, last_log_index=1, last_log_term=0))
     deadline_before = role.deadline
     calls.time = 0.05
-    await role.on_request_vote(RequestVote(src="n3", term=1, last_log=(0, 1)))
+    await role.on_request_vote(RequestVote(src="n3", term=1, last_log_index=1, last_log_term=0))
     assert role.deadline == deadline_before
 
 
@@ -170,7 +170,7 @@ async def test_voter_that_hears_a_leader_grants_no_pre_vote(silence_s, granted):
     role, calls = await start_voter(RaftOptions())
     await role.on_heartbeat(Heartbeat(src="n2", term=3, round=1))
     calls.time = silence_s
-    await role.on_request_pre_vote(RequestPreVote(src="n4", term=4, last_log=(0, 1)))
+    await role.on_request_pre_vote(RequestPreVote(src="n4", term=4, last_log_index=1, last_log_term=0))
     assert calls.replied[-1] == PreVote(term=4 if granted else 3, granted=granted)
     assert role.current_term == 3
 
@@ -312,7 +312,7 @@ def test_store_follows_the_newest_announcement_in_any_order(simulate, monkeypatc
 
     async def send_and_repeat_oldest(self, dest, body):
         await send(self, dest, body)
-        if isinstance(body, LeaderIs):
+        if isinstance(body, LeaderUpdate):
             await self.sleep(0.001)
             await send(self, dest, oldest_by_node.setdefault(dest, body))
 

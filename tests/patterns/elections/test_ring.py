@@ -1,7 +1,7 @@
 """What an election on a ring promises (Chang and Roberts 1979), of one member and of several.
 
 A `Token` carries a candidate around the ring, and a member that gets its own back has won. It then sends
-`Elected` around, which lists the members that it has `passed`. Each such trip is a circuit.
+`Elected` around, which lists the members that it has `visited`. Each such trip is a circuit.
 
 Tests of one role call its handlers directly. `calls` stands in for its node, and logs what the role does.
 """
@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from chaosctl.node.messages import ErrorCode, RpcError
-from chaosctl.patterns.elections.ring import Elected, Passed, Pong, RingMember, RingOptions, Token, rank
+from chaosctl.patterns.elections.ring import Ack, Elected, Pong, RingMember, RingOptions, Token, rank
 from tests.patterns.fake_calls import FakeCalls
 from tests.patterns.runs import sent_messages
 
@@ -49,7 +49,7 @@ class RingCalls(FakeCalls):
         self.log.append(("rpc", dest, body))
         if dest in self.crashed:
             raise RpcError(ErrorCode.TIMEOUT, "timeout")
-        return Passed(term=0)
+        return Ack(term=0)
 
     @property
     def passed_on(self) -> list[tuple]:
@@ -126,27 +126,27 @@ async def test_leader_serves_after_a_majority_circuit():
     role, _calls = await start_member("n5")
     await role.on_token(Token(src="n4", round=1, candidate="n5"))
     announcement = {"src": "n4", "term": role.term, "leader": "n5", "circuit": 1}
-    await role.on_elected(Elected(passed=["n5", "n4"], **announcement))
+    await role.on_elected(Elected(visited=["n5", "n4"], **announcement))
     assert not role.is_serving
-    await role.on_elected(Elected(passed=["n5", "n1", "n4"], **announcement))
+    await role.on_elected(Elected(visited=["n5", "n1", "n4"], **announcement))
     assert role.is_serving
 
 
 @pytest.mark.trio
 async def test_member_syncs_the_term_before_forwarding():
     role, calls = await start_member("n1")
-    await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, passed=["n5"]))
+    await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, visited=["n5"]))
     assert calls.position("put", "term") < calls.position("sync", "term") < calls.position("rpc", "n2")
-    assert calls.passed_on[0][1].passed == ["n5", "n1"]
+    assert calls.passed_on[0][1].visited == ["n5", "n1"]
 
 
 @pytest.mark.trio
 async def test_old_announcement_is_rejected():
     role, calls = await start_member("n1")
-    await role.on_elected(Elected(src="n4", term=13, leader="n4", circuit=1, passed=["n4"]))
+    await role.on_elected(Elected(src="n4", term=13, leader="n4", circuit=1, visited=["n4"]))
     calls.log.clear()
-    await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, passed=["n5"]))
-    assert (calls.replied, calls.passed_on) == ([Passed(term=13)], [])
+    await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, visited=["n5"]))
+    assert (calls.replied, calls.passed_on) == ([Ack(term=13)], [])
 
 
 def test_candidates_are_ordered_by_their_numbers():

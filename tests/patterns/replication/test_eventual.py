@@ -1,6 +1,6 @@
 """The merge laws of CRDTs (Shapiro 2011), on states that random updates and merges reach.
 
-The types are `Latest` (a last-writer-wins register), `Siblings` (a multi-value register), `Elements` (an
+The types are `LwwRegister` (a last-writer-wins register), `Siblings` (a multi-value register), `OrSet` (an
 add-wins set) and `Counter`. An actor is a replica that updates them. None is the state before any update, and
 `read()` is what a client reads.
 """
@@ -10,21 +10,21 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaosctl.patterns.replication.crdt import Counter, Elements, Latest, Siblings, State, merge_states
+from chaosctl.patterns.replication.crdt import Counter, LwwRegister, OrSet, Siblings, State, merge_states
 
 ACTORS = ("n1/a", "n2/b", "n3/c")
 
 
 def apply_update(kind, state, actor, number):
     """Return the state after one update by `actor`. `number` chooses the operation and its value."""
-    if kind is Latest:
-        base = state or Latest()
-        return Latest((base.stamp[0] + 1, actor), number)
+    if kind is LwwRegister:
+        base = state or LwwRegister()
+        return LwwRegister((base.timestamp[0] + 1, actor), number)
     if kind is Counter:
         return (state or Counter()).increment(actor, (number % 7) - 3)
     if kind is Siblings:
         return (state or Siblings()).write(actor, number)
-    elements = state or Elements()
+    elements = state or OrSet()
     return elements.remove(number % 3) if number % 2 else elements.add(actor, number % 3)
 
 
@@ -43,7 +43,7 @@ def reachable_states(draw, kind):
     return [replicas[actor] for actor in ACTORS]
 
 
-every_kind = pytest.mark.parametrize("kind", [Latest, Siblings, Elements, Counter])
+every_kind = pytest.mark.parametrize("kind", [LwwRegister, Siblings, OrSet, Counter])
 
 
 @pytest.mark.thorough
@@ -78,8 +78,8 @@ def test_state_survives_a_json_round_trip(kind, data):
 
 
 def test_of_two_concurrent_writes_the_last_writer_wins_and_siblings_keep_both():
-    one = Latest((3.0, "n1/a"), "x")
-    other = Latest((3.0, "n2/b"), "y")
+    one = LwwRegister((3.0, "n1/a"), "x")
+    other = LwwRegister((3.0, "n2/b"), "y")
     assert merge_states(one, other).read() == "y"
     both = merge_states(Siblings().write("n1/a", "x"), Siblings().write("n2/b", "y"))
     assert both.read() == {"siblings": ["x", "y"]}
@@ -87,7 +87,7 @@ def test_of_two_concurrent_writes_the_last_writer_wins_and_siblings_keep_both():
 
 
 def test_add_wins_over_a_concurrent_remove():
-    seen = Elements().add("n1/a", "e")
+    seen = OrSet().add("n1/a", "e")
     removed = seen.remove("e")
     added_again = seen.add("n2/b", "e")
     assert merge_states(removed, seen).read() == []
@@ -102,6 +102,6 @@ def test_counter_counts_a_repeated_increment_once():
 
 
 def test_merge_of_different_types_is_commutative():
-    one = Latest((1.0, "n1/a"), "x")
+    one = LwwRegister((1.0, "n1/a"), "x")
     other = Counter().increment("n2/b", 1)
     assert merge_states(one, other) == merge_states(other, one)

@@ -17,7 +17,7 @@ from chaosctl.patterns.replication.primary_backup import (
     PrimaryBackupOptions,
     Replicate,
     Server,
-    Transfer,
+    StateTransfer,
     View,
 )
 from tests.conftest import plan_of
@@ -97,7 +97,9 @@ async def test_old_primary_steps_down_and_joins_a_newer_view():
 async def test_old_primary_reports_only_discarded_writes(base):
     role, calls = await start_server("n1")
     role.save({"key/0": Entry(4, "mine"), "key/1": Entry(3, "both")})
-    await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": Entry(3, "both")}, base=base))
+    await role.on_state_transfer(
+        StateTransfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": Entry(3, "both")}, base=base)
+    )
     assert ("emit", Discarded(term=1, base=3, writes=1, values=[("0", "mine")]), True, {}) in calls.log
     assert role.entries == {"key/1": Entry(3, "both")}
 
@@ -106,9 +108,9 @@ async def test_old_primary_reports_only_discarded_writes(base):
 async def test_transfer_that_comes_late_undoes_nothing():
     role, _ = await start_server("n1")
     view = View(3, "n2", "n1")
-    await role.on_transfer(Transfer(src="n2", view=view, entries={}, base=0))
+    await role.on_state_transfer(StateTransfer(src="n2", view=view, entries={}, base=0))
     await role.on_replicate(Replicate(src="n2", view=view, entries={"key/0": Entry(1, 7)}, msg_id=1))
-    await role.on_transfer(Transfer(src="n2", view=view, entries={}, base=0))
+    await role.on_state_transfer(StateTransfer(src="n2", view=view, entries={}, base=0))
     assert role.entries == {"key/0": Entry(1, 7)}
 
 
@@ -165,8 +167,8 @@ def test_lagging_backup_catches_up_after_a_fault(fault, simulate):
 def test_automatic_failover_gives_two_leaders_in_a_partition(simulate):
     split = simulate("primary-backup/automatic-partition")
     crashed = simulate("primary-backup/automatic-crash")
-    assert {event["node"] for event in split.events("went_alone")} == {"n1", "n2"}
-    assert {event["node"] for event in crashed.events("went_alone")} == {"n2"}
+    assert {event["node"] for event in split.events("backup_dropped")} == {"n1", "n2"}
+    assert {event["node"] for event in crashed.events("backup_dropped")} == {"n2"}
     assert not crashed.violated
 
 

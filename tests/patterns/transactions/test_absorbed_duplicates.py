@@ -27,7 +27,7 @@ def duplicate_in_first_transfer(message: str) -> str:
         ("saga/explore-refused", "execute", 2),  # One participant executes its step, and the other refuses.
         ("saga/explore-refused", "compensate", 1),  # The participant that refused has nothing to undo.
         ("outbox/explore", "deliver", 1),
-        ("transactional-message/explore", "deliver_parcel", 1),
+        ("transactional-message/explore", "deliver", 1),
     ],
 )
 def test_each_participant_absorbs_a_duplicate_once(experiment, message, participants, simulate):

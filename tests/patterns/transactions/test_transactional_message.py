@@ -1,6 +1,6 @@
 """The broker of a transactional message syncs a commit before it announces it, and delivers the message once.
 
-The producer commits with `end`. If that does not come, the broker checks back. It sends `deliver_parcel` until
+The producer commits with `end`. If that does not come, the broker checks back. It sends `deliver` until
 the consumer answers `consumed`, and parks the message as a dead letter after too many refusals.
 """
 
@@ -43,13 +43,13 @@ def send_times(run, kind):
 
 def test_slow_commit_causes_no_second_delivery(slow_commit):
     assert slow_commit.verdict == "pass", slow_commit.why
-    assert len(send_times(slow_commit, "deliver_parcel")) == len(slow_commit.events("message_stored")) == 2
+    assert len(send_times(slow_commit, "deliver")) == len(slow_commit.events("message_stored")) == 2
     assert not slow_commit.events("absorbed")
     assert len(slow_commit.events("message_done")) == 2
 
 
 def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
-    wait_ns = send_times(slow_commit, "deliver_parcel")[0] - send_times(slow_commit, "end")[0]
+    wait_ns = send_times(slow_commit, "deliver")[0] - send_times(slow_commit, "end")[0]
     assert wait_ns > SLOW_SYNC_MS * NS_PER_MS
 
 
@@ -78,7 +78,7 @@ def test_dead_letter_was_delivered_as_often_as_tries_says(simulate, tries):
     run = simulate(
         BARE, overrides=["system.options.max_balance=100", f"system.options.max_attempts={tries}", with_script(step)]
     )
-    assert len(send_times(run, "deliver_parcel")) == tries
+    assert len(send_times(run, "deliver")) == tries
     assert (run.metric("dead-letters"), run.metric("redeliveries")) == (1, tries - 1)
 
 
@@ -121,15 +121,15 @@ def test_ack_during_a_repeated_commit_counts(simulate):
     run = simulate("transactional-message/explore", overrides=[faults, *timing])
     assert run.verdict == "pass", run.why
     assert len(send_times(run, "end")) == 3  # One per transfer, and the answer to the check-back.
-    assert len(send_times(run, "deliver_parcel")) == len(run.events("message_done")) == 2
+    assert len(send_times(run, "deliver")) == len(run.events("message_done")) == 2
 
 
 def test_a_refused_message_comes_again_after_growing_waits_and_an_operator_renews_its_tries(simulate):
     redeliver = with_faults({"kind": "operator", "command": "redeliver", "target": "n1", "at": "2500ms"})
     run = simulate("transactional-message/poison", overrides=[redeliver, "duration=5s", "expect.thresholds=[]"])
 
-    assert [letter["tries"] for letter in run.events("dead_lettered")] == [5, 5]
-    times = send_times(run, "deliver_parcel")
+    assert [letter["attempts"] for letter in run.events("dead_lettered")] == [5, 5]
+    times = send_times(run, "deliver")
     for tries in (times[:5], times[5:]):
         waits_ms = [(later - earlier) / NS_PER_MS for earlier, later in pairwise(tries)]
         assert waits_ms == pytest.approx([RETRY_MS * factor for factor in (1, 2, 4, 8)], rel=0.25)
@@ -148,7 +148,7 @@ def test_many_tries_of_a_refused_message_are_not_blamed_as_a_stuck_broker(simula
     run = simulate("transactional-message/poison", overrides=["system.options.max_attempts=16", "expect.thresholds=[]"])
 
     assert not run.violated
-    assert [letter["tries"] for letter in run.events("dead_lettered")] == [16]
+    assert [letter["attempts"] for letter in run.events("dead_lettered")] == [16]
 
 
 def test_the_broker_delivers_at_once_when_it_hears_from_a_consumer_that_was_away(simulate):
@@ -159,7 +159,7 @@ def test_the_broker_delivers_at_once_when_it_hears_from_a_consumer_that_was_away
         overrides=[crash, script, "system.options.max_balance=0", "duration=4s", "expect.thresholds=[]"],
     )
 
-    assert 3110 < max(send_times(run, "deliver_parcel")) / NS_PER_MS < 3120
+    assert 3110 < max(send_times(run, "deliver")) / NS_PER_MS < 3120
     assert len(run.events("message_done")) == 2
 
 

@@ -106,7 +106,7 @@ def test_guarantor_without_funds_aborts_the_transfer(simulate_transfer):
 
 def test_read_only_participant_is_never_in_doubt(simulate_transfer):
     run = simulate_transfer(crash_at(BEFORE_DECISION, restart_after="400ms"), overrides=GUARANTEED)
-    assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
+    assert {event["node"] for event in run.events("inquired")} == {"n2", "n3"}
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
     assert not run.violated, run.why
 
@@ -149,12 +149,12 @@ def test_restarted_manager_follows_its_log(point, decision, restart_after, simul
 def test_participants_are_in_doubt_while_the_manager_is_down(simulate_transfer):
     run = simulate_transfer(crash_at(BEFORE_DECISION, restart_after="400ms"))
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
-    assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
+    assert {event["node"] for event in run.events("inquired")} == {"n2", "n3"}
 
 
 def test_inquiry_waits_while_the_decision_syncs(simulate_transfer):
     run = simulate_transfer(stall_at(BEFORE_DECISION, duration="300ms"))
-    assert run.events("asked")
+    assert run.events("inquired")
     assert outcomes_by_node(run) == {"n2": {"committed"}, "n3": {"committed"}}
 
 
@@ -197,7 +197,7 @@ def test_message_that_comes_after_the_abort_prepares_nothing(message, simulate_t
 def test_branch_that_is_prepared_after_the_abort_is_rolled_back(simulate_transfer):
     run = simulate_transfer(stall_at("n3/resource-manager.prepare:pre", duration="300ms"))
     assert run.outcomes("transfer") == ["fail"]
-    assert "n3" in {event["node"] for event in run.events("asked")}
+    assert "n3" in {event["node"] for event in run.events("inquired")}
     assert outcomes_by_node(run)["n3"] == {"aborted"}
     assert final_balances(run) == {"a0": 100, "a1": 100}
 

@@ -39,7 +39,7 @@ def test_a_vote_for_a_stale_log_is_shown_with_that_log():
     term, last_term, last = (victory.fields[key] for key in ("term", "last_term", "last"))
 
     text = "\n".join(map(step_sentence, trace_of(run).steps))
-    request = text.index(f"request_vote term={term} last=[{last_term} {last}]")
+    request = text.index(f"request_vote term={term} last_log_index={last} last_log_term={last_term}")
     assert f"vote term={term} granted=yes" in text[request:]
 
 

@@ -70,7 +70,7 @@ def test_final_reads_of_consensus_go_to_the_learners():
 
 def test_a_learner_may_answer_null():
     workload = Consensus(WorkloadOptions(), NODES, {})
-    assert workload.outcome(Invocation("learn"), {"type": "what_is_chosen_ok"}) == Outcome("ok", None)
+    assert workload.outcome(Invocation("learn"), {"type": "get_chosen_ok"}) == Outcome("ok", None)
 
 
 # The bank.

@@ -21,7 +21,7 @@ from chaosctl.analysis.checks.evidence import timed_evidence
 from chaosctl.analysis.checks.needs import CompleteRun, MessageLog
 from chaosctl.analysis.facts.transactions import settled_by_ns
 from chaosctl.analysis.verdict.result import CheckResult, overdue, passed
-from chaosctl.recording.event_types.storage import HandedBack
+from chaosctl.recording.event_types.storage import HintDelivered
 from chaosctl.recording.events import events_of
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import MessageRow
@@ -38,9 +38,9 @@ class HintsDelivered:
     needs = (MessageLog(), CompleteRun())
 
     def judge(self, recording: Recording) -> CheckResult:
-        handoffs = events_of(recording, HandedBack)
+        handoffs = events_of(recording, HintDelivered)
         # When each node last handed a key over to its home.
-        delivered_ns = {(event.node, event.home, str(event.key)): event.time for event in handoffs}
+        delivered_ns = {(event.node, event.replica, str(event.key)): event.time for event in handoffs}
         # A hint from the last moments of the run need not have been delivered yet.
         settled_ns = settled_by_ns(recording)
         hints = [hint for hint in _confirmed_hints(recording) if hint.time <= settled_ns]
@@ -48,7 +48,7 @@ class HintsDelivered:
         for hint in hints:
             body = msgspec.json.decode(hint.body)
             node = hint.dest
-            home = body["home"]
+            home = body["replica"]
             key = str(body["key"]).removeprefix("key/")  # Messages name key "x" as "key/x", but events as "x".
             last_delivery_ns = delivered_ns.get((node, home, key))
             if last_delivery_ns is None or last_delivery_ns < hint.time:

@@ -67,7 +67,7 @@ LEADER_WORKERS = Pattern(
     work_fields=("task",),
     key_steps={
         Assign: "the leader assigns a task to a worker",
-        Done: "the worker reports task {held.task} done",
+        Done: "the worker reports task {result.task} done",
     },
     failover_group=lambda placement: placement["supervisor"],
     target_words=STANDBY_WORDS,

@@ -5,7 +5,7 @@ nevertheless: any two majorities share a node, and a node that has promised an e
 one.
 
 What the arbiters agree on is a *view*: the leader of an epoch, and the standbys that are up to date. They do so with
-Paxos, where `Claim` is phase 1 and `Lead` is phase 2. An arbiter also forwards clients' requests to the leader.
+Paxos, where `NewEpoch` is phase 1 and `SetView` is phase 2. An arbiter also forwards clients' requests to the leader.
 
 L. Lamport, D. Malkhi, L. Zhou, "Vertical Paxos and Primary-Backup Replication" (2009).
 """
@@ -16,20 +16,20 @@ from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.requests import on_behalf_of
 from chaosctl.node.role import MessageT, Role
 from chaosctl.patterns.composite.leader_workers.protocol import (
-    Accept,
-    Ask,
+    AckEpoch,
     Audit,
     AuditOk,
-    Claim,
-    Claimed,
-    Deposed,
-    Followed,
-    Lead,
+    ForwardAudit,
+    ForwardSubmit,
+    GetView,
+    GetViewOk,
     LeaderWorkersOptions,
-    Review,
+    NewEpoch,
+    SetView,
+    SetViewOk,
+    StaleEpoch,
     Submit,
     SubmitOk,
-    Told,
     View,
 )
 from chaosctl.patterns.elections.suspicion import Suspicion
@@ -54,20 +54,20 @@ class Arbiter(Role[LeaderWorkersOptions]):
         self.view: View = self.store.get("view", View, View())
         self.suspicion = Suspicion(self)
 
-    async def on_ask(self, ask: Ask) -> None:
+    async def on_get_view(self, request: GetView) -> None:
         """Tell a supervisor who leads, and whether that leader's heartbeats have stopped. This promises nothing."""
         is_suspected = self.suspicion.is_suspected()
-        await self.reply(ask, Told(survey=ask.survey, view=self.view, is_suspected=is_suspected))
+        await self.reply(request, GetViewOk(attempt=request.attempt, view=self.view, is_suspected=is_suspected))
 
-    async def on_claim(self, claim: Claim) -> None:
+    async def on_new_epoch(self, request: NewEpoch) -> None:
         """Promise an epoch to one supervisor, unless it is promised to another one or is over."""
-        if not self.may_promise(claim.epoch, claim.src):
-            await self.reply(claim, Deposed(epoch=self.promised.epoch))
+        if not self.may_promise(request.epoch, request.src):
+            await self.reply(request, StaleEpoch(epoch=self.promised.epoch))
             return
-        self.promise(claim.epoch, claim.src)
+        self.promise(request.epoch, request.src)
         view = self.view  # Read before the sync: no older leader can change it any more.
         await self.store.sync("promise")
-        await self.reply(claim, Claimed(epoch=claim.epoch, view=view))
+        await self.reply(request, AckEpoch(epoch=request.epoch, view=view))
 
     def may_promise(self, epoch: int, candidate: str) -> bool:
         """Return whether the epoch is higher than all promised ones, or was promised to this candidate before."""
@@ -78,29 +78,29 @@ class Arbiter(Role[LeaderWorkersOptions]):
         self.promised = Promise(epoch, leader)
         self.store.put("promised", self.promised)
 
-    async def on_lead(self, lead: Lead) -> None:
+    async def on_set_view(self, request: SetView) -> None:
         """Count the leader's heartbeat, and save its view if that is newer. Refuse the leader of an older epoch."""
-        if lead.view.epoch < self.promised.epoch:
-            await self.reply(lead, Deposed(epoch=self.promised.epoch))
+        if request.view.epoch < self.promised.epoch:
+            await self.reply(request, StaleEpoch(epoch=self.promised.epoch))
             return
-        if lead.src != self.view.leader:
+        if request.src != self.view.leader:
             self.suspicion = Suspicion(self)  # The timing of the old leader's heartbeats says nothing about this one.
         self.suspicion.hear(None)  # Without a name, so that no event reports this suspicion.
-        if lead.view.sort_key > self.view.sort_key:
-            self.promise(lead.view.epoch, lead.src)
-            self.view = lead.view
+        if request.view.sort_key > self.view.sort_key:
+            self.promise(request.view.epoch, request.src)
+            self.view = request.view
             self.store.put("view", self.view)
         await self.store.sync("view")
-        await self.reply(lead, Followed(epoch=lead.view.epoch, version=lead.view.version))
+        await self.reply(request, SetViewOk(epoch=request.view.epoch, version=request.view.version))
 
     async def on_submit(self, submit: Submit) -> None:
         """Forward a client's task to the leader, and return the leader's answer."""
-        accept = on_behalf_of(Accept(task=submit.task), submit)
-        await self.reply(submit, await self.forward(accept, SubmitOk))
+        forwarded = on_behalf_of(ForwardSubmit(task=submit.task), submit)
+        await self.reply(submit, await self.forward(forwarded, SubmitOk))
 
     async def on_audit(self, audit: Audit) -> None:
         """Forward a client's audit to the leader."""
-        await self.reply(audit, await self.forward(Review(), AuditOk))
+        await self.reply(audit, await self.forward(ForwardAudit(), AuditOk))
 
     async def forward(self, request: Message, reply_type: type[MessageT]) -> MessageT:
         """Ask the leader. If it refuses or does not answer, so does this node."""

@@ -23,28 +23,28 @@ from chaosctl.node.shapes import Countdown, Log
 from chaosctl.node.variables import only_in_play
 from chaosctl.patterns.composite.leader_workers.leader import LeaderTerm
 from chaosctl.patterns.composite.leader_workers.protocol import (
-    Accept,
+    AckEpoch,
     Append,
     AppendOk,
-    Ask,
-    Beat,
     Checkpoint,
     CheckpointOk,
-    Claim,
-    Claimed,
-    Deposed,
     Done,
     Entry,
-    Followed,
-    InStep,
+    ForwardAudit,
+    ForwardSubmit,
+    GetView,
+    GetViewOk,
+    Heartbeat,
+    HeartbeatAck,
     Join,
-    Joined,
+    JoinOk,
     LeaderWorkersOptions,
     Loading,
+    NewEpoch,
     Reason,
-    Recalled,
-    Review,
-    Told,
+    ReconcileOk,
+    SetViewOk,
+    StaleEpoch,
     View,
 )
 from chaosctl.patterns.composite.leader_workers.table import CopyVersion, TaskTable
@@ -71,7 +71,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         self.candidacy: Candidacy | None = None
         self.is_ordered = False  # An operator has ordered this node to lead.
         self.is_joining = False
-        self.survey_count = 0
+        self.attempt_count = 0
         self.clock = ForwardClock(self)
         self.suspicion = Suspicion(self)
         self.spawn(self.stand_by)
@@ -102,25 +102,25 @@ class Supervisor(Role[LeaderWorkersOptions]):
 
     # Standing by: keeping a copy of the leader's table.
 
-    async def on_beat(self, beat: Beat) -> None:
+    async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Follow the leader of the newest epoch: confirm it, or join it."""
-        if beat.epoch < self.epoch:
+        if heartbeat.epoch < self.epoch:
             return
-        self.adopt_epoch(beat.epoch)
-        self.suspicion.hear(beat.src)
-        if self.table.version.is_of_session(beat.epoch, beat.session):
+        self.adopt_epoch(heartbeat.epoch)
+        self.suspicion.hear(heartbeat.src)
+        if self.table.version.is_of_session(heartbeat.epoch, heartbeat.session):
             await self.store.sync("in-step")
-            await self.reply(beat, InStep(epoch=beat.epoch, session=beat.session))
+            await self.reply(heartbeat, HeartbeatAck(epoch=heartbeat.epoch, session=heartbeat.session))
         elif not self.is_joining:
             self.is_joining = True
-            await self.join(beat.src, beat.epoch)
+            await self.join(heartbeat.src, heartbeat.epoch)
             self.is_joining = False
 
     async def join(self, leader: str, epoch: int) -> None:
         """Send the leader the table here, and replace it with the leader's."""
         try:
             request = Join(epoch=epoch, entries=list(self.table.entries.values()))
-            joined = await self.rpc(leader, request, self.options.copy_timeout, Joined)
+            joined = await self.rpc(leader, request, self.options.copy_timeout, JoinOk)
         except RpcError:
             return  # It tries again at the next heartbeat.
         if epoch == self.epoch and self.leader_term is None:
@@ -206,8 +206,8 @@ class Supervisor(Role[LeaderWorkersOptions]):
             await self.sleep(self.random.uniform(0, self.options.failure_timeout))
             if self.reason_to_lead() != reason:
                 return
-        self.survey_count += 1
-        candidacy = Candidacy(self, reason, self.survey_count)
+        self.attempt_count += 1
+        candidacy = Candidacy(self, reason, self.attempt_count)
         self.candidacy = candidacy
         has_won = await candidacy.win()
         self.candidacy = None
@@ -224,19 +224,19 @@ class Supervisor(Role[LeaderWorkersOptions]):
         self.has_led = has_led
         self.store.put("has-led", has_led)
 
-    async def on_told(self, report: Told) -> None:
+    async def on_get_view_ok(self, report: GetViewOk) -> None:
         """Count the answer of an arbiter, unless it belongs to an earlier attempt."""
-        if self.candidacy is not None and report.survey == self.candidacy.survey:
+        if self.candidacy is not None and report.attempt == self.candidacy.attempt:
             self.candidacy.reports[report.src] = report
 
-    async def on_claimed(self, claimed: Claimed) -> None:
+    async def on_ack_epoch(self, ack: AckEpoch) -> None:
         """Count the promise of an arbiter, unless it belongs to an earlier attempt."""
-        if self.candidacy is not None and claimed.epoch == self.candidacy.epoch:
-            self.candidacy.promises[claimed.src] = claimed
+        if self.candidacy is not None and ack.epoch == self.candidacy.epoch:
+            self.candidacy.promises[ack.src] = ack
 
-    async def on_deposed(self, deposed: Deposed) -> None:
+    async def on_stale_epoch(self, rejection: StaleEpoch) -> None:
         """Learn of a higher epoch."""
-        self.adopt_epoch(deposed.epoch)
+        self.adopt_epoch(rejection.epoch)
 
     def adopt_epoch(self, epoch: int) -> None:
         """Enter a higher epoch. This node then leads no older one."""
@@ -262,17 +262,17 @@ class Supervisor(Role[LeaderWorkersOptions]):
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "not the leader")
         return leader_term
 
-    async def on_followed(self, followed: Followed) -> None:
+    async def on_set_view_ok(self, ack: SetViewOk) -> None:
         """Count an arbiter that has the view."""
-        if self.leader_term is not None and followed.epoch == self.leader_term.epoch:
-            self.leader_term.roster.record_arbiter(followed.src, (followed.epoch, followed.version), self.clock.now())
+        if self.leader_term is not None and ack.epoch == self.leader_term.epoch:
+            self.leader_term.roster.record_arbiter(ack.src, (ack.epoch, ack.version), self.clock.now())
 
-    async def on_recalled(self, recalled: Recalled) -> None:
+    async def on_reconcile_ok(self, response: ReconcileOk) -> None:
         """Remember what a worker had when this epoch began."""
-        if self.leader_term is not None and recalled.epoch == self.leader_term.epoch:
-            self.leader_term.recalled.setdefault(recalled.src, recalled.held)  # The first answer counts.
+        if self.leader_term is not None and response.epoch == self.leader_term.epoch:
+            self.leader_term.recalled.setdefault(response.src, response.tasks)  # The first answer counts.
 
-    async def on_in_step(self, answer: InStep) -> None:
+    async def on_heartbeat_ack(self, answer: HeartbeatAck) -> None:
         """Count a standby that has saved what it got."""
         if self.leader_term is not None and answer.epoch == self.leader_term.epoch:
             self.leader_term.roster.mark_in_step(answer.src, answer.session, self.clock.now())
@@ -284,13 +284,13 @@ class Supervisor(Role[LeaderWorkersOptions]):
             raise RpcError(ErrorCode.ABORT, "another epoch")
         await leader_term.admit(join)
 
-    async def on_accept(self, accept: Accept) -> None:
+    async def on_forward_submit(self, submit: ForwardSubmit) -> None:
         """Accept a client's task."""
-        await self.serving_term().accept(accept)
+        await self.serving_term().accept(submit)
 
-    async def on_review(self, review: Review) -> None:
+    async def on_forward_audit(self, audit: ForwardAudit) -> None:
         """Answer a client's audit."""
-        await self.serving_term().review(review)
+        await self.serving_term().review(audit)
 
     async def on_done(self, done: Done) -> None:
         """Receive a worker's result."""
@@ -303,27 +303,27 @@ POLLS_PER_RETRY = 10
 
 
 class Candidacy:
-    """One attempt of a supervisor to lead. `survey` numbers the attempts. A majority must answer two rounds.
+    """One attempt of a supervisor to lead. `attempt` numbers the attempts. A majority must answer two rounds.
 
-    1. The survey (`Ask`, `Told`): who leads, and do you suspect it too? This promises nothing. So a standby that merely
-       cannot hear the leader gives up here, without disturbing it.
-    2. The claim (`Claim`, `Claimed`): promise me the next epoch. These arbiters then refuse every older leader.
+    1. The survey (`GetView`, `GetViewOk`): who leads, and do you suspect it too? This promises nothing. So a
+       standby that merely cannot hear the leader gives up here, without disturbing it.
+    2. The claim (`NewEpoch`, `AckEpoch`): promise me the next epoch. These arbiters then refuse every older leader.
     """
 
-    def __init__(self, supervisor: Supervisor, reason: Reason, survey: int) -> None:
+    def __init__(self, supervisor: Supervisor, reason: Reason, attempt: int) -> None:
         self.supervisor = supervisor
         self.reason = reason
-        self.survey = survey
+        self.attempt = attempt
         self.epoch = 0  # Chosen after the survey.
         self.newest = View()  # The newest view that the arbiters have reported.
-        self.reports: dict[str, Told] = {}  # By arbiter.
-        self.promises: dict[str, Claimed] = {}  # By arbiter.
+        self.reports: dict[str, GetViewOk] = {}  # By arbiter.
+        self.promises: dict[str, AckEpoch] = {}  # By arbiter.
 
     async def win(self) -> bool:
         """Run both rounds, and return whether this node may lead `epoch`."""
         supervisor = self.supervisor
         for arbiter in supervisor.placement["arbiter"]:
-            await supervisor.send(arbiter, Ask(survey=self.survey))
+            await supervisor.send(arbiter, GetView(attempt=self.attempt))
         await self.wait_for_majority(self.reports)
         if not self.is_leader_wanted():
             return False
@@ -336,7 +336,7 @@ class Candidacy:
         supervisor.adopt_epoch(epoch)
         await supervisor.store.sync("claim")  # After a crash, this standby must not join an older leader.
         for arbiter in supervisor.placement["arbiter"]:
-            await supervisor.send(arbiter, Claim(epoch=epoch))
+            await supervisor.send(arbiter, NewEpoch(epoch=epoch))
         await self.wait_for_majority(self.promises)
         if len(self.promises) < supervisor.quorum() or supervisor.epoch != self.epoch:
             return False

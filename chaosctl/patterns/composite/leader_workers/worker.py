@@ -1,7 +1,7 @@
 """The worker of the pattern `leader-workers`: it runs tasks, and reports their results to the leader.
 
 Workers are also the leader's last backup. A cold standby has only an old checkpoint, so when it takes over, it asks
-every worker for the tasks and results that it holds (`Recall`). That is why a worker keeps each result on disk until
+every worker for the tasks and results that it holds (`Reconcile`). That is why a worker keeps each result on disk until
 the leader releases it.
 
 An *epoch* is the term of one leader, and a worker obeys only the highest one that it has seen. A *fence* numbers the
@@ -19,12 +19,12 @@ from chaosctl.patterns.composite.leader_workers.protocol import (
     NO_FENCE,
     Assign,
     Done,
+    EpochAccepted,
     Fence,
     HeldTask,
     LeaderWorkersOptions,
-    Obeyed,
-    Recall,
-    Recalled,
+    Reconcile,
+    ReconcileOk,
     Release,
     Started,
 )
@@ -66,11 +66,11 @@ class Worker(Role[LeaderWorkersOptions]):
         if epoch > self.epoch:
             self.epoch, self.leader = epoch, leader
             for job in self.jobs.values():
-                # The new leader has this task in its table, or learns of it from our answer to `Recall`. So the task
+                # The new leader has this task in its table, or learns of it from our answer to `Reconcile`. So the task
                 # goes on, and its `Started` event names the new epoch.
                 job.epoch = epoch
             self.store.put("obeyed", (epoch, leader))
-            self.emit(Obeyed(epoch=epoch, leader=leader), durable=True)
+            self.emit(EpochAccepted(epoch=epoch, leader=leader), durable=True)
             self.report_all()  # A backoff from the old leader's silence must not delay the new one.
         await self.store.sync("obeyed")
 
@@ -82,7 +82,7 @@ class Worker(Role[LeaderWorkersOptions]):
         await self.obey(assign.epoch, assign.src)
         if self.is_over(assign.epoch):  # A newer leader came during the sync.
             return
-        for order in assign.orders:
+        for order in assign.tasks:
             if order.fence > self.latest_fence(order.task):
                 self.jobs[order.task] = Job(order.fence, assign.epoch)
         if not self.is_working:
@@ -107,7 +107,7 @@ class Worker(Role[LeaderWorkersOptions]):
             held = HeldTask(task, job.fence, run=f"{self.node_id}/{job.fence.epoch}.{job.fence.number}")
             self.store.put(f"held/{task}", held)
             await self.store.sync("result")
-            # Only now may a leader hear of the result. Until here, `Recall` reports the task as unfinished.
+            # Only now may a leader hear of the result. Until here, `Reconcile` reports the task as unfinished.
             self.results[task] = held
             if self.jobs[task] is job:  # Else it was assigned again during the sync.
                 del self.jobs[task]
@@ -123,7 +123,7 @@ class Worker(Role[LeaderWorkersOptions]):
         """Send a result to the leader of this epoch, and repeat it until that leader releases it."""
         backoff = Backoff(self)
         while self.results.get(held.task) is held and not self.is_over(epoch):
-            await self.send(self.leader, Done(held=held))
+            await self.send(self.leader, Done(result=held))
             await backoff.sleep()
 
     async def on_release(self, release: Release) -> None:
@@ -131,13 +131,13 @@ class Worker(Role[LeaderWorkersOptions]):
         if self.results.pop(release.task, None):
             self.store.delete(f"held/{release.task}")
 
-    async def on_recall(self, recall: Recall) -> None:
+    async def on_reconcile(self, request: Reconcile) -> None:
         """Tell a new leader which results and tasks are here."""
-        await self.obey(recall.epoch, recall.src)
-        if self.is_over(recall.epoch):  # Check after the sync: a newer leader may come during it.
+        await self.obey(request.epoch, request.src)
+        if self.is_over(request.epoch):  # Check after the sync: a newer leader may come during it.
             return
         unfinished = [HeldTask(task, job.fence) for task, job in self.jobs.items()]
-        await self.reply(recall, Recalled(epoch=recall.epoch, held=[*self.results.values(), *unfinished]))
+        await self.reply(request, ReconcileOk(epoch=request.epoch, tasks=[*self.results.values(), *unfinished]))
 
 
 @dataclass

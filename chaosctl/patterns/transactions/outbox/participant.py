@@ -43,11 +43,13 @@ from chaosctl.patterns.transactions.outbox.damage import damage_row
 from chaosctl.patterns.transactions.outbox.protocol import (
     Answer,
     Consumed,
-    Correct,
     Deliver,
     Delivered,
     DiscrepancyKind,
     Forward,
+    ForwardOk,
+    ListReceipts,
+    ListReceiptsOk,
     OutboxMessage,
     OutboxOptions,
     Parked,
@@ -55,11 +57,9 @@ from chaosctl.patterns.transactions.outbox.protocol import (
     Published,
     Push,
     Receipt,
-    Statement,
-    StatementOk,
+    Repair,
     StepOutcome,
     StepRefused,
-    Taken,
 )
 from chaosctl.patterns.transactions.outbox.reconciler import Reconciler
 
@@ -84,7 +84,7 @@ class Participant(Role[OutboxOptions]):
     def variables(self) -> dict[str, Any]:
         def text(message: OutboxMessage) -> str:
             effects = accounts.effects_text(message.steps[0])
-            return f"{effects}, try {message.tries + 1}" if message.tries else effects
+            return f"{effects}, try {message.attempts + 1}" if message.attempts else effects
 
         return {
             "balances": accounts.BALANCES,
@@ -115,13 +115,13 @@ class Participant(Role[OutboxOptions]):
         if first_node == self.node_id:
             await self.run_first_step(forward)
         else:
-            await self.rpc(first_node, forward, self.timer("request_timeout"), Taken)
+            await self.rpc(first_node, forward, self.timer("request_timeout"), ForwardOk)
         await self.reply(request, accounts.success_reply(request))
 
     async def on_forward(self, forward: Forward) -> None:
         """Accept a client's request from another node."""
         await self.run_first_step(forward)
-        await self.reply(forward, Taken())
+        await self.reply(forward, ForwardOk())
 
     async def run_first_step(self, forward: Forward) -> None:
         """Carry out the first step, once; raises RpcError if the request is refused.
@@ -194,7 +194,7 @@ class Participant(Role[OutboxOptions]):
         if message.gid in self.backoffs:
             if not await self.count_try(message):
                 return
-            self.emit(Redelivered(message=message.gid, nth=message.tries + 1))
+            self.emit(Redelivered(message=message.gid, nth=message.attempts + 1))
         self.backoffs.setdefault(message.gid, Backoff(self))
         await self.publish(message)
 
@@ -231,13 +231,13 @@ class Participant(Role[OutboxOptions]):
             current: OutboxMessage | None = await transaction.get(f"outbox/{message.gid}", OutboxMessage)
             if current is None:
                 return False
-            current.tries += 1
-            if current.tries < self.options.max_attempts:
+            current.attempts += 1
+            if current.attempts < self.options.max_attempts:
                 await transaction.put(f"outbox/{message.gid}", current)
                 return True
             await transaction.delete(f"outbox/{message.gid}")
             await transaction.put(f"parked/{message.gid}", current)
-            self.emit(Parked(message=message.gid, tries=current.tries), durable=True)
+            self.emit(Parked(message=message.gid, attempts=current.attempts), durable=True)
         self.backoffs.pop(message.gid, None)  # Reconciliation puts it back only if the receiver answers again.
         return False
 
@@ -338,17 +338,17 @@ class Participant(Role[OutboxOptions]):
         else:
             await damage_row(self, DiscrepancyKind(arguments["kind"]))
 
-    async def on_statement(self, statement: Statement) -> None:
+    async def on_list_receipts(self, request: ListReceipts) -> None:
         """Tell another node which of its messages arrived here."""
-        async with self.database.transaction("statement") as transaction:
-            changes = await transaction.changes("inbox", Receipt, statement.since)
-        receipts = {gid: receipt for gid, receipt in changes.rows.items() if receipt.sender == statement.src}
-        await self.reply(statement, StatementOk(receipts=replace(changes, rows=receipts)))
+        async with self.database.transaction("list_receipts") as transaction:
+            changes = await transaction.changes("inbox", Receipt, request.since)
+        receipts = {gid: receipt for gid, receipt in changes.rows.items() if receipt.sender == request.src}
+        await self.reply(request, ListReceiptsOk(receipts=replace(changes, rows=receipts)))
 
-    async def on_correct(self, correct: Correct) -> None:
+    async def on_repair(self, repair: Repair) -> None:
         """Correct the effects of another node's message."""
-        await self.reconciler.apply_correction(correct)
-        await self.reply(correct, Delivered(gid=correct.gid))
+        await self.reconciler.apply_correction(repair)
+        await self.reply(repair, Delivered(gid=repair.gid))
 
     async def on_audit(self, audit: Audit) -> None:
         """Tell a client the balances."""

@@ -72,15 +72,15 @@ class OutboxMessage(msgspec.Struct):
 
     A message with an empty `undo` is itself undoing steps, and its receiver must not refuse it.
 
-    `tries`: how often it was sent without a confirmation. `again`: how often reconciliation sent it anew, because the
-    receiver had lost it.
+    `attempts`: how often it was sent without a confirmation. `resends`: how often reconciliation sent it anew, because
+    the receiver had lost it.
     """
 
     gid: str
     steps: list[Effects]
     undo: list[Effects] = msgspec.field(default_factory=list)
-    tries: int = 0
-    again: int = 0
+    attempts: int = 0
+    resends: int = 0
 
     def delivery_name(self) -> str:
         """Return the name under which the message is published, and under which its effects are reported.
@@ -88,7 +88,7 @@ class OutboxMessage(msgspec.Struct):
         A message that reconciliation sends again gets a new name, such as "c1-7/again1". Otherwise a broker could drop
         it as a duplicate, and the checks would see one message take effect twice.
         """
-        return f"{self.gid}/again{self.again}" if self.again else self.gid
+        return f"{self.gid}/again{self.resends}" if self.resends else self.gid
 
     def receiver(self, holders: tuple[str, ...]) -> str:
         """Return the node that carries out the first step."""
@@ -108,7 +108,7 @@ class Receipt(msgspec.Struct):
     """A row of the inbox: a message, its outcome, and what it changed on which account."""
 
     sender: str
-    message: OutboxMessage = msgspec.field(name="note")
+    message: OutboxMessage
     outcome: StepOutcome
     effects: Effects
 
@@ -142,16 +142,14 @@ class Forward(Message):
     caption = "forward"
 
 
-class Taken(Message):
+class ForwardOk(Message):
     """The request that you forwarded is accepted, and on disk."""
-
-    caption = "forward ok"
 
 
 class Deliver(Message):
     """A message from the outbox. It is repeated until it is confirmed."""
 
-    message: OutboxMessage = msgspec.field(name="note")
+    message: OutboxMessage
 
     caption = "deliver"
 
@@ -162,7 +160,7 @@ class Delivered(Message):
     gid: str
 
 
-class Statement(Message):
+class ListReceipts(Message):
     """Reconciliation: ask which messages have arrived from this node.
 
     `since` is the cursor of the last answer, which marks how far the asking node has read. None asks for all receipts.
@@ -173,7 +171,7 @@ class Statement(Message):
     is_periodic = True
 
 
-class StatementOk(Message):
+class ListReceiptsOk(Message):
     """The changes among the receipts for the messages of the asking node, by gid."""
 
     receipts: ChangedRows[Receipt]
@@ -181,7 +179,7 @@ class StatementOk(Message):
     is_periodic = True
 
 
-class Correct(Message):
+class Repair(Message):
     """Reconciliation: these are the right effects of this message."""
 
     gid: str
@@ -194,7 +192,7 @@ class Correct(Message):
 class Publish(Message):
     """A message from the outbox, for the broker. It is repeated until it is confirmed."""
 
-    message: OutboxMessage = msgspec.field(name="note")
+    message: OutboxMessage
 
     caption = "publish"
 
@@ -257,9 +255,9 @@ class Parked(Event):
     """
 
     message: str
-    tries: int
+    attempts: int
 
-    caption = "parks the message after {tries} attempts"
+    caption = "parks the message after {attempts} attempts"
     cells = {"message": "parked"}
 
 

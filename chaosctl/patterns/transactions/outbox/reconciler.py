@@ -30,19 +30,19 @@ from chaosctl.patterns.transactions.accounts import negate
 from chaosctl.patterns.transactions.events import Effects, MessageDone, MessageStored
 from chaosctl.patterns.transactions.outbox.protocol import (
     Answer,
-    Correct,
     Delivered,
     Discrepancy,
     DiscrepancyKind,
     ListQueue,
     ListQueueOk,
+    ListReceipts,
+    ListReceiptsOk,
     OutboxMessage,
     OutboxOptions,
     Receipt,
     Reconciled,
+    Repair,
     Repaired,
-    Statement,
-    StatementOk,
 )
 
 MESSAGE_TABLES = ("outbox", "parked", "sent")
@@ -154,13 +154,13 @@ class Reconciler:
 
     async def parked_for(self, peer: str) -> dict[str, OutboxMessage]:
         """Return the parked messages for a peer, by gid."""
-        async with self.database.transaction("statement") as transaction:
+        async with self.database.transaction("list_receipts") as transaction:
             rows = await transaction.scan("parked/", OutboxMessage)
         return {message.gid: message for message in rows.values() if message.receiver(self.holders) == peer}
 
     async def read_sent(self, ledger: Ledger) -> None:
         """Update the ledger from the sent messages here."""
-        async with self.database.transaction("statement") as transaction:
+        async with self.database.transaction("list_receipts") as transaction:
             changes = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
         rows = {gid: row for gid, row in changes.rows.items() if row.receiver(self.holders) == ledger.peer}
         ledger.unmatched |= ledger.sent.update(replace(changes, rows=rows))
@@ -175,9 +175,9 @@ class Reconciler:
 
     async def read_receipts(self, ledger: Ledger) -> None:
         """Update the ledger from the inbox of its peer; raises RpcError if the peer does not answer."""
-        request = Statement(since=ledger.receipts.cursor)
-        statement = await self.role.rpc(ledger.peer, request, self.options.reconcile_timeout, StatementOk)
-        ledger.unmatched |= ledger.receipts.update(statement.receipts)
+        request = ListReceipts(since=ledger.receipts.cursor)
+        response = await self.role.rpc(ledger.peer, request, self.options.reconcile_timeout, ListReceiptsOk)
+        ledger.unmatched |= ledger.receipts.update(response.receipts)
 
     # Messages without the right receipt.
 
@@ -191,7 +191,7 @@ class Reconciler:
                 if await transaction.get(f"parked/{gid}", OutboxMessage) is None:
                     continue
                 await transaction.delete(f"parked/{gid}")
-                message.tries = 0
+                message.attempts = 0
                 if gid in receipts:
                     await transaction.put(f"sent/{gid}", message)
                     self.role.emit(MessageDone(message=gid), durable=True)
@@ -209,12 +209,12 @@ class Reconciler:
         if receipt.contradicts(message):
             kind = classify_wrong_effects(receipt.effects, message.steps[0])
             self.role.emit(Discrepancy(gid=message.gid, kind=kind))
-            request = Correct(gid=message.gid, effects=message.steps[0])  # The peer runs `apply_correction`.
+            request = Repair(gid=message.gid, effects=message.steps[0])  # The peer runs `apply_correction`.
             await self.role.rpc(ledger.peer, request, self.options.reconcile_timeout, Delivered)
 
-    async def apply_correction(self, request: Correct) -> None:
+    async def apply_correction(self, request: Repair) -> None:
         """As the receiver, change the balances by the difference between the recorded and the right effects."""
-        async with self.database.transaction("correct") as transaction:
+        async with self.database.transaction("repair") as transaction:
             receipt: Receipt | None = await transaction.get(f"inbox/{request.gid}", Receipt)
             if receipt is None or receipt.effects == request.effects:
                 return
@@ -248,7 +248,7 @@ class Reconciler:
                 return
             await transaction.delete(f"sent/{message.gid}")
             self.missing_since.pop(message.gid, None)
-            await self.put_back(transaction, replace(message, tries=0, again=message.again + 1))
+            await self.put_back(transaction, replace(message, attempts=0, resends=message.resends + 1))
             self.role.emit(Repaired(gid=message.gid, kind=DiscrepancyKind.MISSING), durable=True)
 
     async def put_back(self, transaction: Transaction, message: OutboxMessage) -> None:
@@ -264,7 +264,7 @@ class Reconciler:
         The tables are read in the order in which a message moves through them: outbox, parked, sent. So a message that
         moves on between two reads is found in the later table. The repair checks each result again with locks.
         """
-        async with self.database.transaction("statement") as transaction:
+        async with self.database.transaction("list_receipts") as transaction:
             unsent = await transaction.scan("outbox/", OutboxMessage)
             unsent |= await transaction.scan("parked/", OutboxMessage)
             newly_sent = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)

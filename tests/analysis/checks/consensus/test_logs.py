@@ -38,10 +38,22 @@ def test_nodes_apply_the_same_commands(events, verdict):
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        (f"n1 appended index=1 term=1 before=0 command={A}; n2 appended index=1 term=1 before=0 command={A}", "pass"),
-        (f"n1 appended index=1 term=1 before=0 command={A}; n2 appended index=1 term=2 before=0 command={B}", "pass"),
-        (f"n1 appended index=1 term=1 before=0 command={A}; n2 appended index=1 term=1 before=0 command={B}", "fail"),
-        (f"n1 appended index=2 term=3 before=1 command={A}; n2 appended index=2 term=3 before=2 command={A}", "fail"),
+        (
+            f"n1 appended index=1 term=1 prev_term=0 command={A}; n2 appended index=1 term=1 prev_term=0 command={A}",
+            "pass",
+        ),
+        (
+            f"n1 appended index=1 term=1 prev_term=0 command={A}; n2 appended index=1 term=2 prev_term=0 command={B}",
+            "pass",
+        ),
+        (
+            f"n1 appended index=1 term=1 prev_term=0 command={A}; n2 appended index=1 term=1 prev_term=0 command={B}",
+            "fail",
+        ),
+        (
+            f"n1 appended index=2 term=3 prev_term=1 command={A}; n2 appended index=2 term=3 prev_term=2 command={A}",
+            "fail",
+        ),
         ("n1 became_leader term=1", "unknown"),
     ],
 )
@@ -52,15 +64,15 @@ def test_common_entry_implies_equal_prefix(events, verdict):
 @pytest.mark.parametrize(
     ("committed", "log", "verdict"),
     [
-        ("index=2 term=1 by=1", "last=2 terms=[[1,1]]", "pass"),
-        ("index=2 term=1 by=1", "last=3 terms=[[1,1],[3,2]]", "pass"),
-        ("index=2 term=1 by=1", "last=1 terms=[[1,1]]", "fail"),  # It lacks the entry.
-        ("index=2 term=1 by=1", "last=2 terms=[[1,1],[2,2]]", "fail"),  # It has a conflicting entry.
-        ("index=2 term=1 by=3", "last=1 terms=[[1,1]]", "pass"),  # Committed after the election.
+        ("index=2 term=1 current_term=1", "last=2 terms=[[1,1]]", "pass"),
+        ("index=2 term=1 current_term=1", "last=3 terms=[[1,1],[3,2]]", "pass"),
+        ("index=2 term=1 current_term=1", "last=1 terms=[[1,1]]", "fail"),  # It lacks the entry.
+        ("index=2 term=1 current_term=1", "last=2 terms=[[1,1],[2,2]]", "fail"),  # It has a conflicting entry.
+        ("index=2 term=1 current_term=3", "last=1 terms=[[1,1]]", "pass"),  # Committed after the election.
     ],
 )
 def test_leader_has_committed_entries(committed, log, verdict):
-    run = RecordingBuilder(f"n1 committed {committed}; n2 became_leader term=3; n2 leads_with term=3 {log}")
+    run = RecordingBuilder(f"n1 committed {committed}; n2 became_leader term=3; n2 leader_log term=3 {log}")
     assert run.check("leader-completeness").result == verdict
 
 
@@ -75,8 +87,8 @@ def test_leader_has_committed_entries(committed, log, verdict):
     ],
 )
 def test_leader_has_each_entry_of_a_term(log, missing_index):
-    commits = "; ".join(f"n1 committed index={index} term=1 by=1" for index in (1, 2, 3))
-    run = RecordingBuilder(f"{commits}; n2 became_leader term=3; n2 leads_with term=3 {log}")
+    commits = "; ".join(f"n1 committed index={index} term=1 current_term=1" for index in (1, 2, 3))
+    run = RecordingBuilder(f"{commits}; n2 became_leader term=3; n2 leader_log term=3 {log}")
     result = run.check("leader-completeness")
     assert result.result == ("fail" if missing_index else "pass")
     assert not missing_index or f"without entry {missing_index} " in result.why
@@ -85,20 +97,26 @@ def test_leader_has_each_entry_of_a_term(log, missing_index):
 @pytest.mark.parametrize(
     ("copies", "verdict"),
     [
-        ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=3 before=1 command=x", "pass"),
-        ("n2 appended index=1 term=1 before=0 command=x", "fail"),  # Figure 8: a majority has it, but none of term 3.
+        ("n2 appended index=1 term=1 prev_term=0 command=x; n2 appended index=2 term=3 prev_term=1 command=x", "pass"),
+        (
+            "n2 appended index=1 term=1 prev_term=0 command=x",
+            "fail",
+        ),  # Figure 8: a majority has it, but none of term 3.
         # One node twice:
-        ("n2 appended index=1 term=1 before=0 command=x; n1/1 appended index=2 term=3 before=1 command=x", "fail"),
-        ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=2 before=1 command=x", "fail"),
+        (
+            "n2 appended index=1 term=1 prev_term=0 command=x; n1/1 appended index=2 term=3 prev_term=1 command=x",
+            "fail",
+        ),
+        ("n2 appended index=1 term=1 prev_term=0 command=x; n2 appended index=2 term=2 prev_term=1 command=x", "fail"),
     ],
 )
 def test_premature_commit_fails(copies, verdict):
     run = RecordingBuilder(
-        "n1 appended index=1 term=1 before=0 command=x; n1 became_leader term=3; "
-        "n1 appended index=2 term=3 before=1 command=x"
+        "n1 appended index=1 term=1 prev_term=0 command=x; n1 became_leader term=3; "
+        "n1 appended index=2 term=3 prev_term=1 command=x"
     )
-    run.events(f"{copies}; n1 committed index=1 term=1 by=3")
-    run.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
+    run.events(f"{copies}; n1 committed index=1 term=1 current_term=3")
+    run.events("n3 committed index=1 term=1 current_term=4")  # A follower knows from its leader, and need not count.
     assert run.check("leader-completeness").result == verdict
 
 
@@ -117,6 +135,6 @@ def test_premature_commit_fails(copies, verdict):
 def test_a_leader_needs_a_majority_of_the_members_that_it_knows(check, change, backers, verdict):
     run = RecordingBuilder(change)
     for node in backers.split():
-        run.events(f"{node} voted term=1 candidate=n1; {node} appended index=1 term=1 before=0 command=x")
-    run.events('n1 became_leader term=1; n1 committed index=1 term=1 by=1; n1 members_changed members=["n3"]')
+        run.events(f"{node} voted term=1 candidate=n1; {node} appended index=1 term=1 prev_term=0 command=x")
+    run.events('n1 became_leader term=1; n1 committed index=1 term=1 current_term=1; n1 members_changed members=["n3"]')
     assert run.check(check).result == verdict

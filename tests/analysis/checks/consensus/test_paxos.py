@@ -2,7 +2,7 @@
 
 A value is chosen once a quorum, here two of three acceptors, has accepted it under one ballot.
 
-Each event is written as `node event field=value`. `n1/1` is n1 after a restart, and `2n1` is the ballot (2, n1).
+Each event is written as `node event field=value`. `n1/1` is n1 after a restart, and `2n1` is the ballot 2.n1.
 """
 
 import pytest
@@ -61,8 +61,8 @@ def test_evidence_shows_both_learners():
     result = RecordingBuilder(events).check("agreement")
     assert result.why == "Two values were chosen for slot 0: 1 and 2."
     assert [item.text for item in result.evidence] == [
-        "n1 learned 1 under ballot (1, n1) at 0.003 s",
-        "n3 learned 2 under ballot (2, n3) at 0.005 s",
+        "n1 learned 1 under ballot 1.n1 at 0.003 s",
+        "n3 learned 2 under ballot 2.n3 at 0.005 s",
     ]
 
 
@@ -189,7 +189,7 @@ def test_late_promise_does_not_count():
     run.message("n2", "n3", "promise", ballot=ballot("5n3"))
     result = run.check("adoption")
     assert result.result == "fail"
-    assert result.why == "n3 proposed 7 under (5, n3) with 1 of 2 required promises."
+    assert result.why == "n3 proposed 7 under 5.n3 with 1 of 2 required promises."
 
 
 def test_adoption_is_unknown_without_messages():

@@ -123,20 +123,20 @@ def test_discarded_write_stays_away(read_ms, value, other_receivers, expected):
 @pytest.mark.parametrize(
     ("is_confirmed", "events", "expected"),
     [
-        (True, "@300 n1 handed_back home=n3 key=0", "pass"),
+        (True, "@300 n1 hint_delivered replica=n3 key=0", "pass"),
         (True, "", "fail"),
-        (True, "@300 n1 handed_back home=n3 key=1; n1 handed_back home=n2 key=0", "fail"),
+        (True, "@300 n1 hint_delivered replica=n3 key=1; n1 hint_delivered replica=n2 key=0", "fail"),
         (True, "@500 !n1 killed", "unknown"),  # It may have the write on disk.
         (False, "", "pass"),  # The hint was not acknowledged.
     ],
 )
 def test_hints_are_delivered(is_confirmed, events, expected):
-    run = RecordingBuilder(events).message("n1", "n1", "hint", home="n3", key="key/0")
+    run = RecordingBuilder(events).message("n1", "n1", "hint", replica="n3", key="key/0")
     if is_confirmed:
         run.message("n1", "n1", "hint_ok")
     assert run.check("hints-delivered").result == expected
 
 
 def test_hint_due_after_the_run_is_not_lost():
-    run = RecordingBuilder(options={"handoff_interval": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
+    run = RecordingBuilder(options={"handoff_interval": 10.0}).message("n1", "n1", "hint", replica="n3", key="key/0")
     assert run.message("n1", "n1", "hint_ok").check("hints-delivered").result == "unknown"

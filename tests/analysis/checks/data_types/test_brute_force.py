@@ -86,15 +86,15 @@ class QueueModel:
         self.sent = [Step("enqueue", message, "ok", i - 10, i - 10) for i, message in enumerate(initial)]
         self.sent += [step for step in steps if step.f == "enqueue" and step.may_have_happened]
         self.received = []
-        self.found_empty = []
+        self.out_of_stock = []
         self.taken_unseen = 0
         for step in steps:
             match step.f, step.outcome:
                 case "drain", "ok":
                     self.received += [step._replace(value=message) for message in step.value]
-                    self.found_empty.append(step)
+                    self.out_of_stock.append(step)
                 case "dequeue", "ok" if step.value is None:
-                    self.found_empty.append(step)
+                    self.out_of_stock.append(step)
                 case "dequeue", "ok":
                     self.received.append(step)
                 case "dequeue", "info":
@@ -102,7 +102,7 @@ class QueueModel:
                 case "drain", "info":
                     self.taken_unseen = inf
                 case _, error if error in EMPTY_ERRORS:
-                    self.found_empty.append(step)
+                    self.out_of_stock.append(step)
 
     def explanations(self) -> list[tuple[Step, ...]]:
         """Return each possible choice of an enqueue for every received message."""
@@ -128,7 +128,7 @@ class QueueModel:
         return [each for each in self.sent if each.outcome == "ok" and each not in origins]
 
     def lost_count(self, origins: tuple[Step, ...]) -> int:
-        return sum(any(map(each.precedes, self.found_empty)) for each in self.absent(origins))
+        return sum(any(map(each.precedes, self.out_of_stock)) for each in self.absent(origins))
 
     def verdict(self, explanations: list[tuple[Step, ...]]) -> str:
         if all(self.lost_count(origins) > self.taken_unseen for origins in explanations):

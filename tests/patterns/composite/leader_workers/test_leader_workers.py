@@ -86,7 +86,7 @@ system = { pattern = "leader-workers" }
 workload = { clients = 4, timeout = "5s" }
 """
 
-TASK_MESSAGES = {"submit", "accept", "assign", "done", "release", "append", "append_ok", "submit_ok"}
+TASK_MESSAGES = {"submit", "forward_submit", "assign", "done", "release", "append", "append_ok", "submit_ok"}
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_message_count_of_one_task(standby, appends, released, simulate):
     rows = [row for row in sent_messages(run) if row.time < DURATION_NS]
     assert Counter(row.type for row in rows if row.type in TASK_MESSAGES) == Counter(
         submit=1,  # Client to arbiter.
-        accept=1,  # Arbiter to leader.
+        forward_submit=1,  # Arbiter to leader.
         assign=1,  # Leader to worker.
         done=1,  # Worker to leader.
         append=appends,  # Leader to hot standby: the assignment, then the result.
