@@ -68,6 +68,7 @@ def _sections(entry: Entry, *, show_all: bool) -> list[str]:
                 _table_section("checks of this pattern only", entry.own_checks),
                 _options_section(entry.options),
                 _table_section("broken variants, for system.broken", entry.broken),
+                _commands_section(entry.commands),
             ]
             if entry.crashes and not show_all:
                 sections.append(_crash_summary_section(entry.name, entry.crashes))
@@ -93,6 +94,20 @@ def _sections(entry: Entry, *, show_all: bool) -> list[str]:
                 _list_section("dimensions", *entry.dimensions),
             ]
     return [line for section in sections for line in section]
+
+
+def _commands_section(commands: Mapping[str, Mapping[str, list[str]]]) -> list[str]:
+    """Return each command of an operator as a fault spells it, or nothing if the pattern has none."""
+    if not commands:
+        return []
+    lines = ["", 'commands, for a fault of the kind "operator":']
+    for command, arguments in commands.items():
+        text = f'command = "{command}"'
+        if arguments:
+            pairs = [f'{name} = "{"|".join(values) or "..."}"' for name, values in arguments.items()]
+            text += f", arguments = {{ {', '.join(pairs)} }}"
+        lines += _wrap(f"  {text}", "    ")
+    return lines
 
 
 def _crash_summary_section(pattern_name: str, table: CrashTable) -> list[str]:

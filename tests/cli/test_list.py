@@ -108,6 +108,12 @@ def test_every_option_has_a_description(kind):
             assert option["meaning"], f"{row['name']}: {name}"
 
 
+def test_pattern_lists_the_commands_of_an_operator_with_their_arguments():
+    (row,) = json.loads(run_list("patterns", "raft", "--json").stdout)["patterns"]
+    assert row["commands"] == {"campaign": {}, "add": {"node": []}, "remove": {"node": []}}
+    assert 'command = "remove", arguments = { node = ' in run_list("patterns", "raft").stdout
+
+
 def test_pattern_lists_its_triggers():
     (row,) = json.loads(run_list("patterns", "raft", "--json").stdout)["patterns"]
     assert "request_vote" in row["when"]["message"]
