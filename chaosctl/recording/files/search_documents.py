@@ -327,6 +327,8 @@ class ColumnValue(ColumnDifference):
     max: float
     seeds: int
     at_least: bool
+    lower_bound: float
+    """The median of the lower bounds, for a time that has those. Otherwise 0."""
     upper_bound: float
     """The median of the upper bounds, for a time that has those. Otherwise 0."""
 

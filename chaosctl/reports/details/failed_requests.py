@@ -13,11 +13,12 @@ from math import isclose
 from typing import NamedTuple
 
 from chaosctl.analysis.facts.phases import ALL, FAULTS, PhaseName, Phases
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.failed_requests import FailureReason, failure_reasons
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.link_faults import Bandwidth, Delay
 from chaosctl.faults.node_faults import Disk
-from chaosctl.recording.calls import Call, calls_of
+from chaosctl.recording.calls import Call, calls_of, workload_calls
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.recording import Recording
 from chaosctl.recording.records import CANNOT_SERVE, NOT_SENT
@@ -51,6 +52,12 @@ def reasons_by_phase(run: StoredRun) -> dict[PhaseName, list[FailureReason]]:
         phase: failure_reasons(run.recording, phase) for phase in (ALL, FAULTS)
     }
     return {phase: reasons for phase, reasons in by_phase.items() if reasons}
+
+
+def failures_at_startup(recording: Recording) -> int:
+    """Return how many requests of the load failed before the system was ready. No metric counts them."""
+    demand = demand_of(recording)
+    return sum(demand.is_left_out(call) and not call.is_in_time for call in workload_calls(recording))
 
 
 def failures_without_fault(recording: Recording) -> list[Call]:

@@ -3,7 +3,7 @@
 A limit is a phrase that follows the label "Untested": what was left out, and after a colon why.
 
     draining: no request was open at SIGTERM
-    availability: nodes answer from memory once a value is chosen
+    the need for a quorum: nodes answer a chosen value from memory
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -97,7 +97,7 @@ def untested(recording: Recording) -> Iterator[str]:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
     yield from _untested_in_paxos(recording)
     if missed := missed_step(recording):
-        yield f"a blocked transaction: {missed.fault} missed that step"
+        yield f"the worst moment: {missed.fault} caught no transaction halfway"
     yield from _untested_draining(recording)
     yield from _untested_sync_errors(recording)
     if (used_up_ns := info.load.canaries_used_up_ns) is not None:
@@ -265,7 +265,7 @@ def _untested_in_paxos(recording: Recording) -> Iterator[str]:
     if during_decision and not after_choice:
         yield f"a chosen value: none was chosen before {quoted_names(during_decision)}"
     if any(was_chosen_before(recording, fault.start_ns) for fault in after_choice):
-        yield "availability: nodes answer from memory once a value is chosen"
+        yield "the need for a quorum: nodes answer a chosen value from memory"
 
 
 def _advice_for_paxos(recording: Recording) -> Iterator[str]:

@@ -15,11 +15,13 @@ from chaosctl.analysis.checks import DURABILITY
 from chaosctl.analysis.facts.drains import drains_of
 from chaosctl.analysis.facts.phases import ALL, FAULTS, FaultPeriod, Phases
 from chaosctl.analysis.facts.steps import recorded_steps
+from chaosctl.analysis.metrics import measures_damage
 from chaosctl.analysis.metrics.degradation import DegradedPeriod, degraded_periods
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import OutageEstimate
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.analysis.verdict.losses import losses_of
+from chaosctl.faults.node_faults import Crash
 from chaosctl.faults.wording import name_nodes
 from chaosctl.recording.calls import Call
 from chaosctl.recording.files.stored_run import StoredRun
@@ -33,7 +35,7 @@ from chaosctl.reports.details.anomalies import (
     may_hide_loss,
 )
 from chaosctl.reports.details.blame import blame_of, causes_of_anomaly
-from chaosctl.reports.details.failed_requests import failures_without_fault
+from chaosctl.reports.details.failed_requests import failures_at_startup, failures_without_fault
 from chaosctl.reports.details.tables import overall_value, unit_of
 from chaosctl.reports.screen.layout import COLUMNS, INDENT
 from chaosctl.reports.screen.strip import has_many_faults
@@ -55,6 +57,8 @@ from chaosctl.support.units import NS_PER_S
 ELECTION_WORKLOADS = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
 
+CONSISTENT = "the data stayed consistent"
+
 LATENCY_RISE = 2
 """The answer mentions a latency that is this many times as high during faults as before them."""
 
@@ -66,6 +70,8 @@ def answer_of(run: StoredRun) -> str:
         clauses = [first_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
     elif has_tested_nothing(run):
         clauses = [_why_unknown(verdict)]
+    elif missed := _missed_limit_on_damage(run):
+        clauses = [_missed_threshold_clause(run, missed), clients_clause(run)]
     else:
         clauses = [data_clause(run), _decisive_clause(run, verdict) or clients_clause(run)]
     return printable(" ".join(_sentence(run.recording, clause) for clause in clauses if clause))
@@ -79,12 +85,21 @@ def brief_answer(run: StoredRun) -> str:
     if anomaly := main_anomaly(run):
         return printable(anomaly.text)
     if verdict.verdict is not Verdict.PASS:
-        return printable(_first_failed(run, is_about_data=True) or _decisive_clause(run, verdict))
+        return printable(_first_failed(run, is_about_data=True) or _brief_reason(run, verdict))
     parts = [anomaly.text for anomaly in found_anomalies(run)[:1]]
-    for metric in ("downtime", "availability"):
-        if value := measured_text(run, metric, overall_value(run, metric)):
-            parts.append(f"{metric} {value}")
-    return printable(", ".join(parts[:2]) or data_clause(run))
+    if data_clause(run) == CONSISTENT:
+        parts = ["data consistent"]
+    metric = "downtime" if counted_outages(run.recording) else "availability"
+    if value := measured_text(run, metric, overall_value(run, metric)):
+        parts.append(f"{metric} {value}")
+    return printable(", ".join(parts) or data_clause(run))
+
+
+def _brief_reason(run: StoredRun, verdict: VerdictDocument) -> str:
+    missed = [threshold for threshold in verdict.thresholds if threshold.result is Verdict.FAIL]
+    if missed and not failed_checks(run):
+        return _missed_threshold_clause(run, missed[0])
+    return _decisive_clause(run, verdict)
 
 
 def has_tested_nothing(run: StoredRun) -> bool:
@@ -121,6 +136,13 @@ def data_clause(run: StoredRun) -> str:
     return _first_failed(run, is_about_data=True) or _tolerated_clause(run) or _intact_data_clause(run)
 
 
+def _missed_limit_on_damage(run: StoredRun) -> ThresholdResult | None:
+    """Return a threshold that has failed the run for its data, such as a limit on lost writes."""
+    missed = [threshold for threshold in run.thresholds if threshold.result is Verdict.FAIL]
+    on_damage = [threshold for threshold in missed if measures_damage(threshold.metric)]
+    return on_damage[0] if on_damage and not failed_checks(run) else None
+
+
 def _explains_all(run: StoredRun, damage: Damage, counted_as: str | None) -> bool:
     """Return whether the causes explain all damage. For a real program, each fault is blamed only for its own part."""
     if not run.recording.info.has_real_programs:
@@ -146,7 +168,9 @@ def _with_cause(recording: Recording, fault: FaultPeriod, outcome: str) -> str:
     event = past_fault_clause(fault.row, recording.info.nodes, leaders)
     if len(f"{INDENT}{event}, so {outcome}.") <= COLUMNS:
         return f"{event}, so {outcome}"
-    return f"because of {fault.row.fault.noun_phrase(None)}, {outcome}"
+    cause = fault.row.fault
+    noun = f"the {cause.stop_kind}" if isinstance(cause, Crash) else cause.noun_phrase(None)
+    return f"because of {noun}, {outcome}"
 
 
 def _tolerated_clause(run: StoredRun) -> str:
@@ -183,7 +207,7 @@ def _intact_data_clause(run: StoredRun) -> str:
     if recording.info.workload in ELECTION_WORKLOADS:
         return _leaders_clause(run)
     if all(check.rank is not Rank.DATA for check in checks):
-        return "no invariant was violated"
+        return "no wrong data was seen"
     return _consistent_data_clause(run)
 
 
@@ -191,15 +215,15 @@ def _consistent_data_clause(run: StoredRun) -> str:
     if may_hide_loss(run) or DURABILITY in skipped_checks(run.recording):
         return "no response was wrong, but a lost write could have gone unnoticed"
     if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
-        return "the data was consistent in the end, but reads saw partial commits"
-    return "the data stayed consistent"
+        return "reads saw partial commits, as this design allows, but none remained"
+    return CONSISTENT
 
 
 def _leaders_clause(run: StoredRun) -> str:
     overlap = overall_value(run, "dual-leader-time")
     if overlap and overlap.value:
         if any(threshold.result is Verdict.FAIL for threshold in run.thresholds):  # It would seem to be the cause.
-            return "no invariant was violated"
+            return "no wrong data was seen"
         return f"two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}"
     return "there were never two leaders at once" if overlap and not overlap.is_lower_bound else ""
 
@@ -212,11 +236,29 @@ def _decisive_clause(run: StoredRun, verdict: VerdictDocument) -> str:
     if verdict.verdict is Verdict.UNKNOWN:
         return _why_unknown(verdict)
     if not main_anomaly(run) and (stall := _first_failed(run, is_about_data=False)):
-        return stall
+        return _stall_clause(run, stall)
     missed = [threshold for threshold in verdict.thresholds if threshold.result is Verdict.FAIL]
-    if missed and not failed_checks(run):
-        return _missed_threshold_clause(run, missed[0])
-    return ""
+    if not missed or failed_checks(run):
+        return ""
+    clause = _missed_threshold_clause(run, missed[0])
+    if missed[0].metric in ("downtime", "availability", "failover-time"):  # These tell what the clients suffered.
+        return clause
+    return join_nonempty("; ", _harm_to_clients(run), clause)
+
+
+def _harm_to_clients(run: StoredRun) -> str:
+    """Return the outage or else the failed requests in a few words, or "" if there were none."""
+    if outages := counted_outages(run.recording):
+        return f"the system {_downtime_predicate(run, outages)}"
+    return _failures_clause(run)
+
+
+def _stall_clause(run: StoredRun, finding: str) -> str:
+    """Return a finding about progress without its details, which are in a note, and an outage that never ended."""
+    clause = finding.partition(": ")[0]
+    if any(outage.is_open for outage in counted_outages(run.recording)) and len(clause) <= COLUMNS // 2:
+        return f"{clause}, and {_harm_to_clients(run)}"
+    return clause
 
 
 def _why_unknown(verdict: VerdictDocument) -> str:
@@ -275,7 +317,8 @@ def _outage_clause(run: StoredRun) -> str:
             has_only_waited = all(call.is_in_time for call in local.outage.missed)
             suffered = "stalled for" if has_only_waited else "saw an outage of"
             return f"{system} stayed up, but {others} {suffered} {length}"
-        return f"{system} {_downtime_predicate(run, outages)}, and {others} for {length}"
+        link = "for" if len(outages) == 1 else "one of"
+        return f"{system} {_downtime_predicate(run, outages)}, and {others} {link} {length}"
     if not outages:
         return ""
 
@@ -294,11 +337,11 @@ def _is_of_minority(recording: Recording, outage: OutageEstimate) -> bool:
 
 def _downtime_predicate(run: StoredRun, outages: Sequence[OutageEstimate]) -> str:
     longest = max(outages, key=lambda outage: outage.seconds)
-    state = f'could not serve "{longest.f}"' if longest.f else "was down"
     length = join_nonempty(" ", _downtime_text(run), _step_of_longest_outage(run.recording))
-    if len(outages) == 1:
-        return f"{state} for {length}"
-    return f"{state} {len(outages)} times, at worst for {length}"
+    if len(outages) > 1:
+        kind = f' for "{longest.f}"' if longest.f else ""
+        return f"had {len(outages)} outages, the longest{kind} of {length}"
+    return f'could not serve "{longest.f}" for {length}' if longest.f else f"was down for {length}"
 
 
 def _step_of_longest_outage(recording: Recording) -> str:
@@ -339,7 +382,7 @@ def _success_clause(run: StoredRun) -> str:
 
 
 def _all_succeeded(run: StoredRun) -> str:
-    if failures_without_fault(run.recording):  # The metrics leave out the startup, and a note has its failures.
+    if failures_without_fault(run.recording) or failures_at_startup(run.recording):  # The metrics leave those out.
         return "after the startup, every request succeeded"
     if any(drain.has_dropped_probes for drain in drains_of(run.recording)):
         return "every request of the load succeeded"

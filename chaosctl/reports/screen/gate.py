@@ -56,7 +56,7 @@ def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
             yield GateLine(Verdict.FAIL, name, damage_by_check[name])
         else:
             others.append(name)
-    yield from _line_of_checks(Verdict.FAIL, others, "violated")
+    yield from _line_of_checks(Verdict.FAIL, others, "failed")
 
 
 def _undecided_checks(verdict: VerdictDocument) -> Iterator[GateLine]:

@@ -10,7 +10,9 @@ Each should fit one line, because a screen has only three. Only the whole report
 import re
 from collections.abc import Iterable, Iterator
 
-from chaosctl.analysis.facts.phases import Phases
+from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.phases import ALL, BEFORE, Phases
+from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import notable_outages
 from chaosctl.analysis.metrics.outages import outages_of, parts_within
 from chaosctl.analysis.verdict.gravity import Gravity, gravity_of
@@ -21,7 +23,7 @@ from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict, VerdictDocument
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks, may_hide_loss
-from chaosctl.reports.details.failed_requests import costly_default
+from chaosctl.reports.details.failed_requests import costly_default, failures_at_startup, failures_without_fault
 from chaosctl.reports.details.limits import (
     MAX_NOTE_CHARS,
     circumstances,
@@ -39,7 +41,7 @@ from chaosctl.reports.screen.why import why_notes
 from chaosctl.reports.wording.formatting import CLIENT_KINDS
 from chaosctl.reports.wording.numbers import value_text
 from chaosctl.support.text import printable
-from chaosctl.support.units import NS_PER_S
+from chaosctl.support.units import NS_PER_S, to_ns
 
 LINE_CHARS = 68
 """The room for a note beside the longest label."""
@@ -60,6 +62,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_untested_notes(run, verdict),
         *_adapted_notes(recording),
         *_labelled("Why", _further_causes(run, verdict)),
+        *_notes_on_availability(run),
         *_labelled(DETAIL, _details(run, verdict)),
     ]
     labels: dict[str, str] = {}
@@ -110,6 +113,8 @@ def _adaptations(recording: Recording) -> Iterator[str]:
         length = value_text(sum(outage.seconds for outage in held), "s")
         yield f"downtime leaves out {length}, because chaosctl kept a majority down"
 
+    yield from _late_faults(recording)
+
     cut_short = []
     for period in Phases.of(recording).faults:
         has_end = period.row.fault.length() or period.row.fault.ends_at()
@@ -117,6 +122,33 @@ def _adaptations(recording: Recording) -> Iterator[str]:
             cut_short.append(period)
     if cut_short and recording.complete:
         yield f"{quoted_names(cut_short)} cut short at {info.load_end_ns / NS_PER_S:.4g} s, because the run was over"
+
+
+def _late_faults(recording: Recording) -> Iterator[str]:
+    """Yield the timed faults that had to wait for their target, such as a leader, and so may miss the other faults."""
+    for period in Phases.of(recording).faults:
+        fault = period.row.fault
+        if fault.at is None or fault.when or fault.after or fault.every or recording.info.setup.waits_for_recovery:
+            continue
+        planned, actual = (value_text(time_s, "s") for time_s in (fault.at.high, period.row.scheduled_ns / NS_PER_S))
+        if period.row.scheduled_ns > to_ns(fault.at.high) and actual != planned:
+            yield f"{quoted_names([period])} at {actual}, because it had no target at {planned}"
+
+
+def _notes_on_availability(run: StoredRun) -> Iterator[NoteLine]:
+    """Yield the requests that availability counts otherwise than a reader would.
+
+    Almost every cluster with a leader fails a few at its start, so those are on the screen only beside a threshold.
+    """
+    recording = run.recording
+    waited = {sample.call.invoked.index for sample in demand_of(recording).samples if sample.has_waited}
+    if waited:
+        text = f"{count_text(len(waited), 'request')} succeeded only after the fault had ended."
+        yield NoteLine(DETAIL if failed_checks(run) else "Waited", text)
+    if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
+        is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)
+        text = f"availability leaves out {count_text(count, 'failed request')} of the startup"
+        yield NoteLine("Adapted" if is_judged else DETAIL, text)
 
 
 def _untested_notes(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine]:

@@ -4,7 +4,7 @@
     2.000 s  a partition isolates n1 (leader)                      a fault
     2.310 s  n2 becomes leader                                     a reaction
     4.023 s  n1 discards writes of its own                         evidence
-    8.016 s  n1 serves a read without  write 95 on key 21        evidence
+    8.016 s  n1 serves a read without write 95 on key 21         evidence
 
 Each step is a row of the recording, and comes from one of three sources:
 
@@ -223,10 +223,11 @@ def _reactions(
     """Return the reactions that say something new, the most telling first."""
     since_ns = min((fault.start_ns for fault in faults), default=0)
     until_ns = max((moment.time_ns for moment in evidence), default=END_OF_TIME)
+    first_ns = min((moment.time_ns for moment in evidence), default=END_OF_TIME)
     found = [*_failovers(recording, faults, until_ns), *_ends_of(recording, faults, until_ns)]
     for step in reversed(diagram.steps) if diagram.is_whole else diagram.decisive:
         if isinstance(step, Arrow):
-            found += _of_message(step, until_ns)
+            found += _of_message(step, first_ns, until_ns)
         elif step.rank <= StepRank.CLUE or diagram.is_whole:
             found += _of_event(recording, step, since_ns)
 
@@ -267,13 +268,14 @@ def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple
         yield _Reaction.EVENT_AFTER_FAULT if note.time_ns > since_ns else _Reaction.EARLIER_EVENT, moment
 
 
-def _of_message(arrow: Arrow, until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
+def _of_message(arrow: Arrow, first_ns: int, until_ns: int) -> Iterator[tuple[_Reaction, _Moment]]:
     """Yield a message that came late or twice, the one that set off the violation, or a request of a client."""
     sender, receiver = arrow.senders[0].strip(), arrow.receivers[0].strip()
     arrival = f'{receiver} receives "{arrow.label}" from {sender}'
     if arrow.remark in UNUSUAL_ARRIVALS and arrow.time_ns <= until_ns:
         yield _Reaction.UNUSUAL_ARRIVAL, _Moment(arrow.time_ns, f"{arrival} {UNUSUAL_ARRIVALS[arrow.remark]}", -1)
-    elif sender == CLIENT and arrow.rank is not StepRank.ESSENTIAL:  # The evidence tells the essential ones.
+    elif sender == CLIENT and arrow.rank is not StepRank.ESSENTIAL and arrow.time_ns <= first_ns:
+        # The evidence tells the essential requests, and one that came after it cannot have caused it.
         yield _Reaction.REQUEST, _Moment(arrow.time_ns, f"a client asks {receiver}: {arrow.label}", -1)
     elif arrow.arrived_ns == until_ns and sender != CLIENT and not arrow.is_answer and not arrow.lost:
         yield _Reaction.LAST_MESSAGE, _Moment(arrow.arrived_ns, arrival, -1)

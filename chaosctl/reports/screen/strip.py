@@ -101,7 +101,8 @@ def request_rows(recording: Recording, end_ns: int) -> Iterator[StripRow]:
         StripRow("requests", f"  {_side_label(recording, side)}", _availability(recording, end_ns, side))
         for side in demand.phases.named_sides
     ]
-    yield from (row for row in sides if any(cell is not None for cell in row.cells))
+    if all(any(cell is not None for cell in row.cells) for row in sides):  # One side alone would repeat the first row.
+        yield from sides
 
 
 def _side_label(recording: Recording, name: str) -> str:

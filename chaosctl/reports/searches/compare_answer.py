@@ -16,7 +16,7 @@ from chaosctl.experiment.model import SIDES
 from chaosctl.recording.files.search_documents import ColumnSummary, ComparedMetric, CompareDocument
 from chaosctl.reports.screen.answer import first_clause
 from chaosctl.reports.wording.formatting import PHASE_LABELS, slice_label
-from chaosctl.reports.wording.numbers import at_least_text, median_text, value_text
+from chaosctl.reports.wording.numbers import at_least_text, bounds_text, value_text
 from chaosctl.support.text import plural, printable
 
 CLIENT_METRICS = ("downtime", "availability", "latency-p50", "latency-p95", "throughput")
@@ -74,7 +74,7 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
     elif not ranked:
         return Conclusion("No difference stands out from the noise.")
     elif ranked[0].metric in INTERNAL_WORK:
-        loser, opening = None, "For clients, no difference stands out from the noise."
+        loser, opening = None, "For clients, no difference holds in every seed."
         told = seconds = ranked[:1]
     else:
         loser, opening = ranked[0].worse, _contrast_sentence(ranked[0], document, names)
@@ -148,8 +148,10 @@ def cell_text(row: ComparedMetric, column: int, seeds: int) -> str:
         text = at_least_text(value["median"], unit)
     elif measures_damage(row["metric"]) and not value["median"] and value["max"]:  # It would hide a rare loss.
         text = f"0, at worst {value_text(value['max'], unit)}"
+    elif value["upper_bound"]:
+        text = bounds_text((value["lower_bound"], max(value["lower_bound"], value["upper_bound"])), unit)
     else:
-        text = median_text(value["median"], unit, value["upper_bound"])
+        text = value_text(value["median"], unit)
     return text if value["seeds"] == seeds else f"{text} in {value['seeds']} {plural(value['seeds'], 'seed')}"
 
 

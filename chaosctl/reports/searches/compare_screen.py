@@ -51,11 +51,13 @@ from chaosctl.support.units import to_ns
 
 HEADLINES = {
     ExitCode.PASSED: (Verdict.PASS, "COMPARED"),
-    ExitCode.REGRESSED: (Verdict.FAIL, "NOT AS EXPECTED"),
+    ExitCode.REGRESSED: (Verdict.FAIL, "FAIL"),
     ExitCode.UNKNOWN: (Verdict.UNKNOWN, "UNKNOWN"),
     ExitCode.RUN_ERROR: (None, "RUN ERROR"),
     ExitCode.INTERRUPTED: (None, "INTERRUPTED"),
 }
+
+PASSED = "passed every check"
 
 DETAILS_FILE = "table.txt"
 
@@ -126,7 +128,7 @@ def _gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
     passed_count = len(lines) - len(others)
     if passed_count <= 1:
         return lines
-    return [*others, GateLine(Verdict.PASS, f"{passed_count} others" if others else "all variants", "passed")]
+    return [*others, GateLine(Verdict.PASS, f"{passed_count} others" if others else "all variants", PASSED)]
 
 
 def _numbered_gate(document: CompareDocument, names: Sequence[str]) -> list[GateLine]:
@@ -149,7 +151,7 @@ def _gate_line(name: str, column: ColumnSummary) -> GateLine:
         return GateLine(Verdict.FAIL, name, failed if column["exit_code"] else f"{failed}, as expected")
     if column["exit_code"]:
         return GateLine(Verdict.FAIL, name, "passed, but is expected to fail")
-    return GateLine(Verdict.PASS, name, "passed")
+    return GateLine(Verdict.PASS, name, PASSED)
 
 
 # The strip.
@@ -283,7 +285,7 @@ def _notes(document: CompareDocument, names: Sequence[str], told: Sequence[Contr
     for name in document["named_metrics"]:
         if all(row["metric"] != name for row in document["metrics"]):
             yield NoteLine("Untested", f"No variant has measured {name}.")
-    if seeds < needed and len(names) > 1:
+    if seeds < needed and len(names) > 1 and not document["is_interrupted"]:
         # With more seeds more metrics vary, and each of them is another test, which raises the number that we need.
         yield NoteLine(
             "Seeds", f"With {count_text(seeds, 'seed')}, a difference may be luck. Use --seeds {needed + 2}."

@@ -40,12 +40,15 @@ OWN_FAULTS = "the faults of your file as written"
 LONGER_MINUTES = 10
 
 
+NO_PROOF = "chaosctl chose their faults, and others may still find a bug."
+
+
 def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
     """Return the screen of an exploration. `show_all` adds what the seeds varied, and all that no run has reached."""
     passed = f"{document['passed']:,} of {counted(document['seeds'], 'run')} passed."
     screen = Screen(
         headline=headline_of_search(document, "NO BUG FOUND", "FOUND A BUG"),
-        answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed} chaosctl chose their faults."),
+        answer=printable(sweep_screen.trouble_answer(document, folder) or f"{passed} {NO_PROOF}"),
         gate=[*sweep_screen.gate_of_runs(document), *_coverage_lines(document)],
         steps=sweep_screen.error_steps(document),
         notes=list(sweep_screen.notes_on_runs(document, show_all=show_all)),

@@ -250,7 +250,7 @@ def notes_on_runs(document: SweepDocument, *, show_all: bool) -> Iterator[NoteLi
 def _notes_on_seeds(document: SweepDocument) -> Iterator[NoteLine]:
     if bounds := document["rate_between"]:
         yield NoteLine("Rate", f"With 95 % confidence, {bounds_text(bounds, 'share')} of all runs fail.")
-    if bound := document["rate_below"]:
+    if (bound := document["rate_below"]) and not document["unknown"]:
         seeds = counted(document["passed"], "seed")
         yield NoteLine("Untested", f"{seeds} can miss a failure that hits 1 run in {math.ceil(1 / bound):,}.")
     if document["choices"]:

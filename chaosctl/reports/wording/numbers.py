@@ -28,7 +28,12 @@ def at_least_text(value: float, unit: str, limits: Collection[float] = ()) -> st
     """Return a lower bound. One of 0 says nothing, and is "?"."""
     if not value:
         return "?"
-    return "≥ " + _with_unit(_digits(value, unit, limits, math.floor), unit)
+    # "≥ 1000 ms" allows for more than a limit of 1000 ms, so more digits are needed only if it fell below a limit.
+    digits = _digits(value, unit, (), math.floor)
+    scale = 100 if unit == "share" else 1
+    if any(float(digits) < round(limit * scale, MAX_DECIMALS) <= value * scale for limit in limits):
+        digits = _digits(value, unit, limits, math.floor)
+    return "≥ " + _with_unit(digits, unit)
 
 
 def bounds_text(bounds: Sequence[float], unit: str, limits: Collection[float] = ()) -> str:

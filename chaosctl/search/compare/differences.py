@@ -43,12 +43,14 @@ class Values(NamedTuple):
     """The same, with infinity for each lower bound: if the run ended during an outage, that may never have ended."""
     upper_bound: float = 0
     """See `median_upper_bound`."""
+    lower_bound: float = 0
 
     @classmethod
     def of(cls, name: str, results: Mapping[int, ColumnResult]) -> "Values":
         measured = {seed: result.metrics[name] for seed, result in results.items() if name in result.metrics}
         at_most = measured | {seed: math.inf for seed in measured if name in results[seed].lower_bounds}
-        return cls(measured, at_most, median_upper_bound(name, results.values()))
+        lower_bounds = [result.shortest[name] for result in results.values() if name in result.shortest]
+        return cls(measured, at_most, median_upper_bound(name, results.values()), median(lower_bounds or [0]))
 
     @property
     def highest_median(self) -> float:
