@@ -4,17 +4,23 @@ Other diagrams choose a few steps, and label each with a few words. But a bug ma
 as the log position of a candidate that must not get a vote. Shrinking has already removed what the failure does not
 need, so a trace leaves out only these:
 
+- What the evidence cannot depend on, because no chain of messages leads from it to the evidence: see `_causal_past`.
 - *Repeats*: steps that equal an earlier one, and that lead to nothing new.
+- Heartbeats and polls, but for those that a step reacts to, and the last ones of a node before its evidence.
 - The work for other operations than those of the evidence, where the failure does not need it: see `_unneeded`.
+- A message from one role of a node to another, if the node reports an event as it sends or receives it.
 - If more than MAX_ROWS remain, those farthest from the evidence, its causes and the faults. A fold counts them.
 """
 
+import re
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby, pairwise
+from typing import Any
 
+from chaosctl.analysis.facts.balances import final_audits, opening_balances
 from chaosctl.analysis.facts.node_lifetimes import own_exits
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.faults.row import FaultRow
@@ -33,17 +39,19 @@ from chaosctl.reports.sequence.notes import Notes, event_kind
 from chaosctl.reports.sequence.steps import Arrow, Note, Step, StepRank, join
 from chaosctl.reports.sequence.threads import Action, Delivered, Emitted, Entry, TracedMessage, threads_of
 from chaosctl.reports.sequence.words import ENVELOPE_FIELDS, full_event_words, full_message_words, request_words
-from chaosctl.reports.wording.formatting import time_text
+from chaosctl.reports.wording.formatting import join_nonempty, time_text
 from chaosctl.support.text import printable
 from chaosctl.support.units import END_OF_TIME, to_ns
 
 MAX_ROWS = 80
 
 CAPTION = (
-    '"!" marks the evidence of a failed check. A message is drawn when it is sent, without fields that have their '
-    "default. A write is drawn at the fsync that makes it durable. Omitted: repeats of a step, and the work for "
-    "other requests, which `chaosctl report --transcript` has."
+    '"!" marks evidence. A message is drawn when it is sent, and a write at its fsync. '
+    "`chaosctl report --transcript` has the repeats and all other steps."
 )
+
+_FLAT_OBJECT = re.compile(r"\{[^{}]*=[a-z][^{}]*\}")
+"""Matches an object such as a command, but no table of numbers, whose keys are data."""
 
 
 class TraceSteps:
@@ -52,6 +60,7 @@ class TraceSteps:
     def __init__(self, run: StoredRun, entries: Sequence[Entry], checks: Sequence[CheckResult]) -> None:
         recording = run.recording
         self._info = recording.info
+        self._opening_balances = opening_balances(recording)
         self._calls = {call.last.index: call for call in calls_of(recording)}
         self._final_reads = {call.invoked.index for call in calls_of(recording) if call.invoked.final}
         self._actions = [entry for entry in entries if isinstance(entry, Action)]
@@ -64,10 +73,18 @@ class TraceSteps:
         self._threads = self._threads_to_follow(recording, scopes[0])
         self._notes = _notes_of_whole_run(recording, entries, scopes[0])
 
+        findings = self._cited | set(self._audits(recording))
         unneeded = set(self._unneeded(run.experiment.generated.healthy_load))
+        heartbeats: set[Action] = set()
+        # If the check has waited in vain, a step is missing, and any other step may show what happened instead.
+        if self._cited and not scopes[0].evidence.is_overdue:
+            unneeded |= set(self._actions) - _causal_past(findings | self._causes, entries)
+            heartbeats = set(filter(self._is_heartbeat, self._actions))
         first_of = _first_occurrences(entries, unneeded)
-        news = {action for action, first in first_of.items() if action is first}
-        self._shown = (_with_their_triggers(news, self._actions) - unneeded) | self._cited | self._causes
+        news = {action for action, first in first_of.items() if action is first} - heartbeats
+        news |= self._last_heartbeats(heartbeats, entries)
+        needed = (_with_their_triggers(news, self._actions) - unneeded) | self._causes
+        self._shown = needed.difference(_told_by_events(self._actions)) | findings
         self._repeated = {first for action, first in first_of.items() if action not in self._shown}
         self._overtaken = _overtaken(entries, self._shown)
 
@@ -145,6 +162,37 @@ class TraceSteps:
             if is_too_late or is_healthy_work or is_of_unshrunk_load:
                 yield action
 
+    def _is_heartbeat(self, action: Action) -> bool:
+        return isinstance(action, TracedMessage) and action.name in self._info.vocabulary.periodic_messages
+
+    def _last_heartbeats(self, heartbeats: set[Action], entries: Sequence[Entry]) -> set[Action]:
+        """Return the last heartbeat of each type and link that a node sent or got before its last evidence.
+
+        Even if no step reacts to it, it shows the state that the node relied on, such as a lease.
+        """
+        evidence = [action for action in self._actions if action in self._cited]
+        until_ns = {action.node: action.row.time for action in evidence if action.thread not in self._final_reads}
+        last_by_link: dict[Hashable, Action] = {}
+        for entry in entries:
+            match entry:
+                case TracedMessage():
+                    message, node, time_ns = entry, entry.sender, entry.row.time
+                case Delivered():
+                    message, node, time_ns = entry.message, entry.message.receiver, entry.time_ns
+                case _:
+                    continue
+            if message in heartbeats and time_ns <= until_ns.get(node, -END_OF_TIME):
+                last_by_link[node, message.sender, message.receiver, message.name] = message
+        return set(last_by_link.values())
+
+    def _audits(self, recording: Recording) -> Iterator[Action]:
+        """Yield the responses to all final audits if one is cited, because the wrong balance may be in any of them."""
+        audits = {audit.call.invoked.index for audit in final_audits(recording)}
+        if audits & self._cited_calls:
+            for action in self._actions:
+                if action.thread in audits and self._has_client(action) and action.node in self._info.nodes:
+                    yield action
+
     def _rank_of(self, action: Action) -> StepRank:
         if action in self._cited or action in self._causes:
             return StepRank.ESSENTIAL
@@ -168,8 +216,9 @@ class TraceSteps:
     def _of_departure(self, message: TracedMessage) -> Iterator[Step]:
         """Yield an arrow, or a note if one role of a node sends the message to another role of the same node."""
         arrow = self._of_message(message)
-        receivers = {copy.receiver for copy in message.round.messages if copy.sender == message.sender}
-        if receivers != {message.sender}:
+        if arrow.senders == (CLIENT,) and message.thread in self._final_reads and not _has_arguments(message):
+            return  # The response says all.
+        if not _stays_in_node(message):
             yield arrow
         elif not message.is_periodic or arrow.rank == StepRank.ESSENTIAL:
             note = Note(time_ns=arrow.time_ns, lifelines=arrow.senders, text=f"to itself: {arrow.text}")
@@ -182,11 +231,11 @@ class TraceSteps:
             remarks.append("arrives later")
         elif message.delivered_ns is None and not message.lost_because:
             remarks.append("never arrives")
-        if message in self._repeated:
+        if message in self._repeated and not message.is_periodic:
             remarks.append("repeats")
-        if sender == CLIENT and message.thread in self._final_reads:
-            remarks.append("a final read")
-        label = full_message_words(message.name, message.fields)
+        if self._has_client(message) and message.thread in self._final_reads:
+            remarks.append("final")
+        label = full_message_words(message.name, self._fields_of(message))
         if self._has_client(message):  # All clients share one lifeline, and their requests may overlap.
             label = printable(f"{message.sender if sender == CLIENT else message.receiver}'s {label}")
         return Arrow(
@@ -200,6 +249,18 @@ class TraceSteps:
             is_evidence=message in self._cited and sender != CLIENT,
             rank=self._rank_of(message),
         )
+
+    def _fields_of(self, message: TracedMessage) -> dict[str, Any]:
+        """Return the fields to show. An audit has only the accounts that differ from their opening balance."""
+        balances = message.fields.get("balances")
+        if not self._opening_balances or not isinstance(balances, dict):
+            return message.fields
+        changed = {}
+        for account, balance in balances.items():
+            opening = self._opening_balances.get(account)
+            if balance != opening:
+                changed[account] = f"{opening}->{balance}"
+        return {**message.fields, "balances": changed, "unchanged": len(balances) - len(changed)}
 
     def _of_arrival(self, delivery: Delivered) -> Iterator[Arrow]:
         """Yield a second arrow for a message that arrives again, late, or out of order."""
@@ -221,8 +282,8 @@ class TraceSteps:
 
 
 def fitted(steps: Sequence[Step]) -> list[Step]:
-    """Join equal steps of one instant, and fold all but the MAX_ROWS that are nearest to a turning point."""
-    rows = join(steps, within_ns=0)
+    """Join equal steps of several nodes, and fold all but the MAX_ROWS that are nearest to a turning point."""
+    rows = join(steps)
     turning_points = [position for position, row in enumerate(rows) if row.rank.is_turning_point] or [0]
 
     def remoteness(position: int) -> tuple[StepRank, int]:
@@ -238,14 +299,33 @@ def fitted(steps: Sequence[Step]) -> list[Step]:
             result += part
         else:
             result.append(Note(time_ns=part[0].time_ns, text=f"({len(part)} more steps)", kind="fold"))
-    return result
+    return list(_with_keys_only_once(result))
+
+
+def _with_keys_only_once(steps: Sequence[Step]) -> Iterator[Step]:
+    """Yield the steps with "{c1 write 7}" in place of each "{client=c1 f=write value=7}" but the first."""
+    seen = set()
+
+    def shortened(match: re.Match[str]) -> str:
+        if match[0] in seen:
+            return re.sub(r"\w+=", "", match[0])
+        seen.add(match[0])
+        return match[0]
+
+    for step in steps:
+        if isinstance(step, Arrow):
+            yield replace(step, label=_FLAT_OBJECT.sub(shortened, step.label))
+        else:
+            yield replace(step, text=_FLAT_OBJECT.sub(shortened, step.text))
 
 
 def step_sentence(step: Step) -> str:
-    """Return a step with its actors, such as "n1 -> n2, n3 (lost): prepare gid=c1-1"."""
+    """Return a step with its actors, such as "n1 -> n2 (lost: n3): prepare gid=c1-1"."""
     if isinstance(step, Arrow):
-        receivers = [f"{name} (lost)" if name in step.lost else name for name in step.receivers]
-        actors = f"{', '.join(step.senders)} -> {', '.join(receivers)}"
+        reached = ", ".join(name for name in step.receivers if name not in step.lost)
+        lost = ", ".join(name for name in step.receivers if name in step.lost)
+        receivers = join_nonempty(" ", reached, f"(lost: {lost})" if lost else "")
+        actors = f"{', '.join(step.senders)} -> {receivers}"
     else:
         actors = ", ".join(step.lifelines)
     sentence = f"{printable(actors)}: {step.text}" if actors else step.text
@@ -264,6 +344,47 @@ def _input_before_exit(recording: Recording, deliveries: Sequence[Delivered]) ->
             if delivery.time_ns <= exited.time and delivery.message.receiver == exited.node:
                 yield delivery.message
                 return
+
+
+def _causal_past(evidence: set[Action], entries: Sequence[Entry]) -> set[Action]:
+    """Return the actions that happened before the evidence in Lamport's sense, so that they may have influenced it.
+
+    These are the earlier actions of its nodes, the messages that those nodes had received, and so on from there.
+    """
+    until_ns: dict[str, int] = {}
+
+    def extend(node: str, time_ns: int) -> None:
+        until_ns[node] = max(time_ns, until_ns.get(node, time_ns))
+
+    for action in evidence:
+        extend(action.node, action.row.time)
+    deliveries = [entry for entry in entries if isinstance(entry, Delivered)]
+    for delivery in reversed(deliveries):
+        message = delivery.message
+        if delivery.time_ns <= until_ns.get(message.receiver, -END_OF_TIME):
+            extend(message.sender, message.row.time)
+    actions = (entry for entry in entries if isinstance(entry, Action))
+    return {action for action in actions if action.row.time <= until_ns.get(action.node, -END_OF_TIME)}
+
+
+def _told_by_events(actions: Sequence[Action]) -> Iterator[TracedMessage]:
+    """Yield the messages within a node that no fault has hit, and at whose start or end the node reports an event."""
+    instants = {(action.node, action.row.time) for action in actions if isinstance(action, Emitted)}
+    for message in actions:
+        if not isinstance(message, TracedMessage) or message.faults or not _stays_in_node(message):
+            continue
+        if (message.sender, message.row.time) in instants or (message.sender, message.delivered_ns) in instants:
+            yield message
+
+
+def _has_arguments(message: TracedMessage) -> bool:
+    return not ENVELOPE_FIELDS.issuperset(message.fields)
+
+
+def _stays_in_node(message: TracedMessage) -> bool:
+    """Return whether a node sends a message only to itself, and not as one copy of a broadcast."""
+    receivers = {copy.receiver for copy in message.round.messages if copy.sender == message.sender}
+    return receivers == {message.sender}
 
 
 # Repeats.

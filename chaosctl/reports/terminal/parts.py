@@ -56,7 +56,8 @@ def trace_block(trace: Diagram, symbols: Symbols, width: int) -> RenderableType:
         nodes_by_roles[roles].append(name)
     casts = [f"{', '.join(nodes)}: {', '.join(roles)}" for roles, nodes in nodes_by_roles.items() if roles]
     steps = _narrow_block(trace, [(row, step_sentence(row.step)) for row in trace.rows()], "", symbols, width)
-    return Group(paragraph_of(printable("; ".join(casts)), width), steps, paragraph_of(trace.caption, width))
+    heading = [paragraph_of(printable("; ".join(casts)), width)] if casts else []
+    return Group(*heading, steps, paragraph_of(trace.caption, width))
 
 
 def _narrow_block(

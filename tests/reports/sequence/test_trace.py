@@ -1,5 +1,6 @@
 """The report of a shrunk run has a trace, which shows the step and the field in which the bug is."""
 
+import re
 from functools import partial
 from pathlib import Path
 
@@ -43,10 +44,41 @@ def test_a_vote_for_a_stale_log_is_shown_with_that_log():
     assert f"vote term={term} granted=yes" in text[request:]
 
 
+def traced(text):
+    plan = plan_of(f'name = "traced"\n{text}', seed=1, overrides=["generated.is_shrunk=true"])
+    return trace_of(read_run(run_in_simulation(plan, Path("results")).folder)).steps
+
+
+@pytest.mark.thorough
+def test_a_trace_has_what_led_to_the_evidence_and_no_step_that_cannot_have():
+    steps = traced("""
+    duration = "500ms"
+    workload.script = [{ at = "100ms", node = "n1", f = "propose", value = 7 }]
+    system = { pattern = "paxos", broken = "no-accept-quorum" }
+    """)
+    text = "\n".join(map(step_sentence, steps))
+    assert text.index("prepare ballot=1.n1") < text.index("promise ballot=1.n1") < text.index("accept ballot=1.n1")
+    # n1 takes its value for chosen before the other nodes get the proposal, so their steps with it have no influence.
+    assert [step.lifelines for step in steps if step.text.startswith("accepts")] == [("n1",)]
+
+
+@pytest.mark.thorough
+def test_the_audits_show_exactly_the_accounts_that_have_changed():
+    steps = traced("""
+    duration = "1s"
+    workload.script = [{ at = "200ms", node = "n1", f = "transfer", value = { from = "a2", to = "a1", amount = 5 } }]
+    system = { pattern = "outbox", broken = "not-idempotent", options = { balance = 30 } }
+    faults = [{ kind = "duplicate", message = "deliver", at = "100ms", duration = "500ms" }]
+    """)
+    audits = " ".join(step.text for step in steps if "audit_ok" in step.text)
+    assert sorted(re.findall(r"(a\d+)=(\d+)->(\d+)", audits)) == [("a1", "30", "40"), ("a2", "30", "25")]
+    assert "a0" not in audits
+
+
 @pytest.mark.thorough
 def test_shrink_ends_with_a_trace_without_the_work_for_the_healthy_load():
     output = chaosctl(["shrink", str(EXPERIMENTS["tcc/accepts-late-try"])]).output
-    trace = " ".join(output[output.index("chaosctl report") : output.index("marks the evidence")].split())
+    trace = " ".join(output[output.index("chaosctl report") : output.index("marks evidence")].split())
     assert trace.index(": cancel gid=") < trace.index("the handler resumes") < trace.rindex("completes Try")
     assert len({word for word in trace.split() if word.startswith("gid=")}) == 1
 
@@ -67,7 +99,8 @@ def test_each_arrow_was_sent_with_its_numbers_and_in_that_order(shipped):
     for step in trace.steps:
         if isinstance(step, Arrow) and "client" not in step.lifelines and "sent at" not in step.remark:
             for sender in step.senders:
-                rows = [row for row in sent if (row.time, row.process) == (step.time_ns, sender)]
+                instants = {(sender, step.time_ns), *step.joined_ns}
+                rows = [row for row in sent if row.process == sender and (sender, row.time) in instants]
                 assert any(_words_of(row) <= set(step.label.split()) for row in rows), step
 
 
