@@ -47,6 +47,14 @@ class Promised(PaxosEvent):
     """None if the promise covers every slot, as in Multi-Paxos."""
 
 
+class BallotWon(PaxosEvent, tag="became_leader"):
+    """A proposer of Multi-Paxos finished phase 1. This reads the same rows as `BecameLeader`."""
+
+    ballot: Ballot
+    votes: list[str]
+    """The acceptors whose promises it counted."""
+
+
 class BallotRefused(PaxosEvent, tag="refused"):
     """An acceptor refused a ballot, because it had promised a higher one."""
 

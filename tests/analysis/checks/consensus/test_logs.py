@@ -62,6 +62,29 @@ def test_common_entry_implies_equal_prefix(events, verdict):
 
 
 @pytest.mark.parametrize(
+    ("appended", "verdict"),
+    [
+        ("n1 appended index=3 term=2", "pass"),
+        ("n1 appended index=2 term=2", "fail"),
+        ("n1 appended index=2 term=3", "pass"),  # It follows a later leader by now.
+    ],
+)
+def test_leader_only_appends(appended, verdict):
+    run = RecordingBuilder(f"n1 leader_log term=2 last=2 terms=[[1,1]]; {appended} prev_term=1 command={A}")
+    assert run.check("log-matching").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("node", "index", "verdict"),
+    [("n1", 3, "pass"), ("n1", 2, "pass"), ("n1", 1, "fail"), ("n1/1", 1, "pass"), ("n2", 1, "pass")],
+)
+def test_commit_index_decreases_only_with_a_restart(node, index, verdict):
+    run = RecordingBuilder("n1 became_leader term=1; n1 committed index=2 term=1 current_term=1")
+    run.events(f"{node} committed index={index} term=1 current_term=1")
+    assert run.check("leader-completeness").result == verdict
+
+
+@pytest.mark.parametrize(
     ("committed", "log", "verdict"),
     [
         ("index=2 term=1 current_term=1", "last=2 terms=[[1,1]]", "pass"),

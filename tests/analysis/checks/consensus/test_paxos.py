@@ -101,6 +101,14 @@ def test_unknown_without_proposals():
         # A promise below another, without lowering it, is harmless:
         ("n1 promised ballot=3n1; n1 promised ballot=2n2; n1 accepted ballot=3n1 value=1", "pass"),
         ("n1 promised ballot=3n1; n1 promised ballot=2n2; n1 accepted ballot=2n2 value=1", "fail"),
+        # To accept a ballot is to promise it, but only for that slot:
+        ("n1 promised ballot=1n1; n1 accepted ballot=2n2 value=2; n1 accepted ballot=1n1 value=1", "fail"),
+        ("n1 promised ballot=1n1; n1 accepted ballot=2n2 value=2; n1/1 accepted ballot=1n1 value=1", "fail"),
+        ("n1 promised ballot=1n1; n1 accepted ballot=2n2 value=2; n1 accepted ballot=2n2 value=2", "pass"),
+        (
+            "n1 promised ballot=1n1; n1 accepted slot=1 ballot=2n2 value=2; n1 accepted slot=2 ballot=1n1 value=1",
+            "pass",
+        ),
         ("n1 promised ballot=3n1", "unknown"),
     ],
 )
@@ -181,6 +189,50 @@ def test_proposal_adopts_the_highest_value(promises, value, verdict):
         run.message(node, "n3", "promise", deliveries, ballot=promised_ballot, accepted=accepted)
     run.message("n3", "n1", "accept", ballot=ballot("5n3"), value=value)
     assert run.check("adoption").result == verdict
+
+
+@pytest.mark.parametrize(
+    ("events", "reported", "verdict"),
+    [
+        ("n1 accepted ballot=2n2 value=7", "2n2", "pass"),
+        ("n1 accepted ballot=2n2 value=7", None, "fail"),
+        ("n1 accepted ballot=1n1 value=7; n1 accepted ballot=2n2 value=7", "1n1", "fail"),
+        ("n3 accepted ballot=2n2 value=7", None, "pass"),  # Another acceptor.
+        ("n1 accepted ballot=5n3 value=7", None, "pass"),  # The same ballot, whose prepare came twice.
+    ],
+)
+def test_promise_reports_the_highest_acceptance(events, reported, verdict):
+    run = RecordingBuilder(events, placement={"acceptor": ("n1", "n2", "n3")})
+    accepted = {"ballot": ballot(reported), "value": 7} if reported else None
+    run.message("n2", "n3", "promise", ballot=ballot("5n3"))
+    run.message("n1", "n3", "promise", ballot=ballot("5n3"), accepted=accepted)  # At 2 ms, after the events.
+    run.message("n3", "n1", "accept", ballot=ballot("5n3"), value=7)
+    assert run.check("adoption").result == verdict
+
+
+PROMISED = "n1 promised ballot=5n3; n2 promised ballot=5n3"
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
+        (PROMISED, "pass"),
+        (f"n1 accepted slot=4 ballot=1n1 value=7; {PROMISED}", "pass"),
+        (f"n1 accepted slot=4 ballot=1n1 value=1; {PROMISED}", "fail"),
+        (f"n1 accepted slot=4 ballot=1n1 value=1; !n1 started wiped=true; {PROMISED}", "pass"),
+        (f"n1 accepted slot=3 ballot=1n1 value=1; {PROMISED}", "pass"),  # Another slot.
+        (f"n3 accepted slot=4 ballot=1n1 value=1; {PROMISED}", "pass"),  # Not of the quorum.
+        (f"n1 accepted slot=4 ballot=1n1 value=1; n2 accepted slot=4 ballot=2n2 value=7; {PROMISED}", "pass"),
+        (f"n1 accepted slot=4 ballot=1n1 value=7; n2 accepted slot=4 ballot=2n2 value=1; {PROMISED}", "fail"),
+        (f"{PROMISED}; n1 accepted slot=4 ballot=6n1 value=1", "pass"),  # A higher ballot.
+        ("n1 promised ballot=5n3; n2 promised ballot=4n3", "fail"),  # It counted the promise of an old ballot.
+        (f"{PROMISED}; n3 proposed slot=1 ballot=6n3 value=1", "fail"),  # A ballot without phase 1.
+    ],
+)
+def test_leader_adopts_the_highest_value_of_its_quorum(events, verdict):
+    run = RecordingBuilder(events)
+    run.events('n3 became_leader term=5 ballot=5n3 votes=["n1","n2"]; n3 proposed slot=4 ballot=5n3 value=7')
+    assert run.check("log-adoption").result == verdict
 
 
 def test_late_promise_does_not_count():
