@@ -9,11 +9,12 @@ node may refuse to withdraw 80, but not to withdraw 60.
 
 import math
 from bisect import bisect_left, bisect_right
+from operator import attrgetter
 from typing import NamedTuple
 
 from chaosctl.analysis.checks.check import Timing
 from chaosctl.analysis.checks.damage import at_least_one
-from chaosctl.analysis.checks.evidence import client_name, count_text, event_evidence, operation_evidence
+from chaosctl.analysis.checks.evidence import client_name, count_text, operation_evidence
 from chaosctl.analysis.checks.needs import Reportable, Sent
 from chaosctl.analysis.checks.transactions.transfers import legs_text
 from chaosctl.analysis.facts.balances import (
@@ -44,7 +45,8 @@ class NoSpuriousAborts:
     """A transfer or order is rejected only if the accounts do not allow it.
 
     A rejection requires an account with insufficient funds or stock, or one that would exceed the option `max_balance`.
-    Requests that were aborted for other reasons, such as a locked account, do not count.
+    Requests that were aborted for other reasons, such as a locked account, do not count, and neither do those whose
+    client got no response.
     """
 
     timing = Timing.GLOBAL_ORDER  # A transaction on another node may have ended before the request.
@@ -58,58 +60,46 @@ class NoSpuriousAborts:
             # one passes instead of leaving the result unknown.
             return passed("Disks lost data, which can justify any rejection. None was compared with the balances.")
 
-        requests = _UnsuccessfulRequests(transfer_calls(recording))
+        aborts = [event for event in events_of(recording, Decided) if event.decision == "abort"]
+        aborts.sort(key=attrgetter("time"))
         compared = 0
-        for refusal in refusals:
-            candidates = requests.candidates(refusal)
-            compared += bool(candidates)
-            if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
-                return _report_needless_refusal(refusal, candidates[-1])
+        for call in transfer_calls(recording):
+            refused_ns = _refused_by_ns(call, aborts)
+            if refused_ns is None:
+                continue
+            compared += 1
+            if not _is_justified(recording, call, refused_ns):
+                return _report_needless_refusal(call)
         why = f"{count_text(compared, 'rejection')} checked: the balances can explain each."
         return passed(why if compared else "No rejection had to be compared with the balances.", refused=len(refusals))
 
 
-def _report_needless_refusal(refusal: Decided, call: Call) -> CheckResult:
+def _report_needless_refusal(call: Call) -> CheckResult:
     request = call.invoked
     transfer_text = legs_text(legs_of(call))
     finding = violated(
-        f"{refusal.node} rejected a transfer of {transfer_text}, but the accounts allowed it.",
+        f"{call.node} rejected a transfer of {transfer_text}, but the accounts allowed it.",
         operation_evidence(request, f"{client_name(request)} sent {request.node} a transfer of {transfer_text}"),
-        event_evidence(refusal, "rejected it"),
+        operation_evidence(call.last, f"{call.node} rejected it"),
     )
     return at_least_one(finding, "valid request", "rejected")
 
 
-# Which request was refused, and whether the accounts explain it.
+# Which requests were refused, and whether the accounts explain it.
 
 
-class _UnsuccessfulRequests:
-    """The requests that failed or have no known outcome, searchable by time."""
+def _refused_by_ns(call: Call, aborts: list[Decided]) -> int | None:
+    """Return by when a business rule had refused this request, or None unless the recording proves that one did.
 
-    def __init__(self, calls: list[Call]) -> None:
-        self._indeterminate = [call for call in calls if call.outcome == "info"]
-        self._failed = sorted((call for call in calls if call.outcome == "fail"), key=_answered_ns)
-        self._max_latency_ns = max((call.last.time - call.invoked.time for call in self._failed), default=0)
-
-    def candidates(self, refusal: Decided) -> list[Call]:
-        """Return the requests that a refusal may belong to, in the order in which they were sent.
-
-        Requests have no transaction ID (`gid`), so we take all that were in progress. But a `gid` usually starts with
-        the name of its client, as in "c1-7". If some of the requests are from that client, only they are candidates.
-        """
-        # A failed request that was in progress got its answer at most `_max_latency_ns` after the refusal.
-        start = bisect_left(self._failed, refusal.time, key=_answered_ns)
-        end = bisect_right(self._failed, refusal.time + self._max_latency_ns, key=_answered_ns)
-        not_ended = self._indeterminate + self._failed[start:end]
-
-        in_progress = [call for call in not_ended if call.invoked.time <= refusal.time]
-        in_progress.sort(key=lambda call: call.invoked.index)
-        same_client = [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")]
-        return same_client or in_progress
-
-
-def _answered_ns(call: Call) -> int:
-    return call.last.time
+    Only the response tells which request was aborted, because requests have no transaction ID. It does not tell the
+    cause, so all decisions to abort between the request and its response must be business rejections.
+    """
+    if call.outcome != "fail" or call.error != "abort":
+        return None
+    start = bisect_left(aborts, call.invoked.time, key=attrgetter("time"))
+    end = bisect_right(aborts, call.last.time, key=attrgetter("time"))
+    causes = {abort.cause for abort in aborts[start:end]}
+    return aborts[end - 1].time if causes == {"business-rejection"} else None
 
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:

@@ -78,6 +78,17 @@ def test_refusal_without_a_request_is_ignored():
     assert run.check("no-spurious-aborts").result == "pass"
 
 
+@pytest.mark.parametrize("outcome", ["info:net-timeout", "fail:temporarily-unavailable"])
+def test_a_request_is_blamed_only_if_its_own_client_got_the_refusal(outcome):
+    run = RecordingBuilder(REFUSED, options=OPTIONS)
+    run.call("transfer", SENT_MS, ANSWERED_MS, outcome, value={"from": "a0", "to": "a1", "amount": 1})
+    assert run.check("no-spurious-aborts").result == "pass"
+
+
+def test_a_request_that_may_have_met_a_lock_is_not_blamed():
+    assert judge_refusal(f'{REFUSED}; n1 decided gid=g decision=abort cause="lock-timeout"', amount=1) == "pass"
+
+
 def test_lost_data_justifies_any_refusal():
     recording = refused_transfer(REFUSED, amount=1).recording()
     recording.events.insert(0, EventRow(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
