@@ -230,11 +230,10 @@ def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
     command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
     env = os.environ | {"PYTHONPATH": str(tmp_path), "COLUMNS": "1000"}
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert result.returncode == ExitCode.UNKNOWN
-    reason = " ".join(result.stdout.split())
-    assert re.search(
-        r"A bug in chaosctl terminated n\d .*: ZeroDivisionError: .* \(.*sitecustomize.py, line 5\)", reason
-    )
+    assert result.returncode == ExitCode.REGRESSED
+    assert "This is a bug in chaosctl: ZeroDivisionError" in " ".join(result.stdout.split())
+    verdict = next(tmp_path.rglob("verdict.json"))  # The screen cuts a path that is longer than its lines.
+    assert "sitecustomize.py, line 5" in verdict.read_text()
 
 
 @pytest.mark.thorough

@@ -5,7 +5,7 @@ gravest kind, and shrinking must keep that kind, so that a lost write does not s
 """
 
 from collections.abc import Mapping, Sequence
-from enum import IntEnum
+from enum import IntEnum, auto
 
 from chaosctl.recording.files.verdict_document import CheckResult, Damage, Rank, Verdict
 from chaosctl.support.units import END_OF_TIME
@@ -14,29 +14,31 @@ from chaosctl.support.units import END_OF_TIME
 class Gravity(IntEnum):
     """The kinds of violation. A lower value is graver."""
 
-    LOST_DATA = 0
+    EXCEPTION = auto()
+    """It ended a node in the middle of a step, so other checks may rest on what the node reported in a broken state."""
+    LOST_DATA = auto()
     """Something that was acknowledged is gone."""
-    WRONG_DATA = 1
+    WRONG_DATA = auto()
     """Such as money that was created, or a task that was applied twice."""
-    WRONG_RESPONSE = 2
+    WRONG_RESPONSE = auto()
     """Such as a stale read. The stored data may be intact."""
-    OTHER_DAMAGE = 3
+    OTHER_DAMAGE = auto()
     """Such as two leaders in one term, or rows that stay locked."""
-    INVARIANT = 4
+    INVARIANT = auto()
     """A rule of the protocol was violated, without any known damage."""
-    NO_PROGRESS = 5
+    NO_PROGRESS = auto()
 
 
 def gravity_of(failed: CheckResult) -> Gravity:
     """Return the kind of a failed check's violation."""
+    if failed.has_exception:
+        return Gravity.EXCEPTION
     if any(map(_is_loss, failed.damage)):
         return Gravity.LOST_DATA
     if failed.cycle or any("stale-reads" in damage.counted_as for damage in failed.damage):
         return Gravity.WRONG_RESPONSE
-    if failed.damage and failed.rank is Rank.DATA:
-        return Gravity.WRONG_DATA
     if failed.damage:
-        return Gravity.OTHER_DAMAGE
+        return Gravity.WRONG_DATA if failed.rank is Rank.DATA else Gravity.OTHER_DAMAGE
     if failed.rank is Rank.PROGRESS:
         return Gravity.NO_PROGRESS
     return Gravity.INVARIANT

@@ -315,6 +315,8 @@ class CheckResult(msgspec.Struct, frozen=True):
     """Whether `why` and the evidence already describe lost writes, so that reports need not describe them again."""
     has_exits: bool = False
     """Whether the finding is that a node has exited unexpectedly."""
+    has_exception: bool = False
+    """Whether an unhandled exception in a pattern has caused that exit."""
     leaderless_ns: int = 0
     """For how long a healthy majority had no leader, if that is the finding."""
     stable_latency_ms: tuple[int, int] | None = None

@@ -70,6 +70,8 @@ def answer_of(run: StoredRun) -> str:
         clauses = [first_clause(note) for note in run.recording.notes[:1]] or ["the run has no verdict"]
     elif has_tested_nothing(run):
         clauses = [_why_unknown(verdict)]
+    elif exception := _exception_clause(run):
+        clauses = [exception]
     elif missed := _missed_limit_on_damage(run):
         clauses = [_missed_threshold_clause(run, missed), clients_clause(run)]
     else:
@@ -82,6 +84,8 @@ def brief_answer(run: StoredRun) -> str:
     verdict = run.verdict
     if verdict is None:
         return as_clause(answer_of(run))
+    if exception := _exception_clause(run):
+        return printable(exception)
     if anomaly := main_anomaly(run):
         return printable(anomaly.text)
     if verdict.verdict is not Verdict.PASS:
@@ -113,6 +117,11 @@ def has_tested_nothing(run: StoredRun) -> bool:
 def first_clause(text: str) -> str:
     """Return the first sentence of a text without its full stop. What follows it is detail or advice."""
     return as_clause(text.partition(". ")[0])
+
+
+def _exception_clause(run: StoredRun) -> str:
+    """Return the exception that has ended a node, or "". It is the whole answer: other findings may be its effects."""
+    return next((check.why.removesuffix(".") for check in failed_checks(run).values() if check.has_exception), "")
 
 
 def _sentence(recording: Recording, clause: str) -> str:

@@ -51,8 +51,10 @@ def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
         if anomaly.damage:
             damage_by_check.setdefault(anomaly.check, anomaly.text)
     others = []
-    for name in failed_checks(run):
-        if name in damage_by_check:
+    for name, check in failed_checks(run).items():
+        if check.has_exception:
+            yield GateLine(Verdict.FAIL, name, "unhandled exception")
+        elif name in damage_by_check:
             yield GateLine(Verdict.FAIL, name, damage_by_check[name])
         else:
             others.append(name)

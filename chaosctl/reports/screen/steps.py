@@ -27,6 +27,8 @@ from chaosctl.analysis.facts.leadership import terms_of
 from chaosctl.analysis.facts.phases import FaultPeriod
 from chaosctl.analysis.facts.request_flow import CLIENT
 from chaosctl.faults.node_faults import Crash
+from chaosctl.recording.event_types.runner import Died
+from chaosctl.recording.events import events_of
 from chaosctl.recording.files.stored_run import StoredRun, read_steps
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
@@ -261,6 +263,8 @@ def _of_event(recording: Recording, note: Note, since_ns: int) -> Iterator[tuple
     """Yield an event if its pattern has given it a caption. The mere name and fields of an event make no sentence."""
     if note.kind != "event" or note.is_evidence or not note.lifelines:
         return
+    if any((death.node, death.time) == (note.lifelines[0], note.time_ns) for death in events_of(recording, Died)):
+        return  # What a node reports in the step that ends it may be wrong, and must not seem the cause.
     moment = _Moment(note.time_ns, f"{note.lifelines[0]} {note.text}", -1)
     if note.topic == "answered_early":
         yield _Reaction.EARLY_RESPONSE, moment

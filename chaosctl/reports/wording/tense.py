@@ -17,6 +17,7 @@ PRESENT_BY_PAST = {
     "committed": "commits",
     "completed": "completes",
     "counted": "counts",
+    "crashed": "crashes",
     "decided": "decides",
     "deleted": "deletes",
     "discarded": "discards",

@@ -81,3 +81,13 @@ def test_an_outage_is_blamed_on_the_last_fault_that_started():
 def test_timeouts_are_not_blamed_on_a_fault_that_never_started():
     run = RecordingBuilder(workload="key-value").call("read", 7500, 8500, "info:net-timeout").fault_row("never", 8000)
     assert "set workload.timeout" in run.check("progress").why
+
+
+@pytest.mark.parametrize(
+    ("pattern", "cause", "verdict"),
+    [("raft", "bug", "fail"), ("mine.py", "user_error", "fail"), ("mine.py", "bug", "unknown")],
+)
+def test_an_exception_fails_the_pattern_whose_code_has_raised_it(pattern, cause, verdict):
+    run = RecordingBuilder(f"{EXITED} expected=false {cause}=KeyError", pattern=pattern).call("read", 0, 5)
+    result = run.check("progress")
+    assert (result.result, result.has_exception) == (verdict, verdict == "fail")
