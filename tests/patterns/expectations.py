@@ -126,7 +126,7 @@ EXPECTATIONS = {
     "raft-election": Expectations(
         latencies_ms={"who-leads": CONFIRMED},
         node_loss=NodeLoss.FAILOVER,
-        rare_events=("became_leader", "stepped_down", "vote_split"),
+        rare_events=("became_leader", "stepped_down", "election_lost"),
     ),
     "bully": Expectations(
         latencies_ms={"who-leads": CONFIRMED},

@@ -103,7 +103,7 @@ class AbortRate:
     - `business-rejection`: insufficient funds, or sold out.
     - `lock-timeout`: a wait for a lock took too long, as in a deadlock.
     - `participant-timeout`: a participant did not vote or respond in time.
-    - `participant-error`: a participant's database reported an error.
+    - `participant-error`: a participant reported another error, such as a full disk.
     - `broker-unavailable`: the message broker was unavailable.
     - `check-back`: the broker queried the outcome before the local transaction had ended.
     - `coordinator-recovery`: the coordinator crashed before it had decided (presumed abort).
@@ -164,10 +164,14 @@ class DeduplicatedMessages:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing without transactions."""
-        times_ns = [event.time for event in observed.events("absorbed", "commit_ignored")]
+        committed = {(event.node, event.fields.get("gid")) for event in observed.events("committed")}
+        duplicates = list(observed.events("absorbed", "commit_ignored"))
+        for event in observed.events("nothing_prepared"):
+            if (event.node, event.fields.get("gid")) in committed:  # Else the node has aborted, and repeats nothing.
+                duplicates.append(event)
         # Every delivery is a sample: the duplicates, the first prepare of a transaction, and each stored message.
-        deliveries = observed.events("absorbed", "commit_ignored", "prepared", "message_stored")
-        return counts_by_phase(observed, times_ns, samples=len(deliveries))
+        deliveries = len(duplicates) + len(observed.events("prepared", "message_stored"))
+        return counts_by_phase(observed, [event.time for event in duplicates], samples=deliveries)
 
 
 class ReorderedMessages:
@@ -245,10 +249,12 @@ def _first_decisions(observed: Observed) -> list[_Decision]:
     for event in by_precedence:
         if event.gid in decisions:
             continue
-        if event.decision == "abort":
-            decisions[event.gid] = _Decision(event.time, abort_cause=event.cause or UNKNOWN_CAUSE)
-        else:
+        if event.decision != "abort":
             decisions[event.gid] = _Decision(event.time, abort_cause=None)
+        elif isinstance(event, Presumed):  # Only a crash makes a coordinator forget what it has not decided.
+            decisions[event.gid] = _Decision(event.time, abort_cause="coordinator-recovery")
+        else:
+            decisions[event.gid] = _Decision(event.time, abort_cause=event.cause or UNKNOWN_CAUSE)
 
     # With an outbox, the sender commits first and the receiver may refuse later. That transfer counts as aborted.
     for refusal in events_of(recording, StepRefused):

@@ -41,7 +41,7 @@ class Cause(StrEnum):
     PARTICIPANT_TIMEOUT = "participant-timeout"
     """A participant did not vote, or answer its step, in time."""
     PARTICIPANT_ERROR = "participant-error"
-    """A participant's database failed, for example with a full disk."""
+    """A participant failed for another reason, such as a full disk."""
     BROKER_UNAVAILABLE = "broker-unavailable"
     """The broker did not confirm the half message, which it hides from consumers until the sender has committed.
 
@@ -203,7 +203,7 @@ class Redelivered(Event):
 
 
 class MessageDone(Event):
-    """All consumers have confirmed the message."""
+    """The message needs no more delivery: all consumers have confirmed it, or it was withdrawn."""
 
     message: str
 

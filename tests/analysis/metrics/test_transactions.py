@@ -135,11 +135,12 @@ def shares_by_cause(run):
 @pytest.mark.parametrize(
     ("events", "cause"),
     [
-        ([("decided", "abort", "lock-timeout"), ("presumed", "abort", "coordinator-recovery")], "lock-timeout"),
-        ([("presumed", "abort", "coordinator-recovery"), ("decided", "commit", "")], None),  # The decision counts.
+        ([("decided", "abort", "lock-timeout"), ("presumed", "abort", None)], "lock-timeout"),
+        ([("presumed", "abort", None), ("decided", "commit", "")], None),  # The decision counts.
         ([("heuristic_decision", "abort", "heuristic-decision"), ("decided", "commit", "")], None),
         ([("heuristic_decision", "abort", "heuristic-decision"), ("presumed", "abort", "x")], "heuristic-decision"),
         ([("decided", "commit", ""), ("refused", "", "business-rejection")], "business-rejection"),  # Compensated.
+        ([("presumed", "abort", None)], "coordinator-recovery"),
         ([("decided", "abort", None)], "untold"),
     ],
 )

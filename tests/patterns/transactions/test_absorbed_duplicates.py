@@ -34,7 +34,18 @@ def test_each_participant_absorbs_a_duplicate_once(experiment, message, particip
     run = simulate(experiment, overrides=[duplicate_in_first_transfer(message)])
     assert not run.violated, run.why
     assert run.metric("deduplicated-messages") == participants
-    assert len({event["node"] for event in run.events("absorbed")}) == participants
+    events = [*run.events("absorbed"), *run.events("nothing_prepared")]
+    assert len({event["node"] for event in events}) == participants
+
+
+def test_a_first_commit_after_a_heuristic_abort_is_no_duplicate(simulate):
+    late_commit = {"kind": "delay", "from": "n1", "to": "n3", "message": "commit", "amount": "30ms"}
+    abort = {"kind": "operator", "command": "abort", "target": "n3", "at": "215ms"}
+    transfer = '{ at = "200ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 5 } }'
+    overrides = [with_faults(late_commit, abort), f"workload.script=[{transfer}]"]
+    run = simulate("two-phase-commit/explore", overrides=overrides)
+    assert run.events("nothing_prepared")
+    assert run.metric("deduplicated-messages") == 0
 
 
 @pytest.mark.rows(ci=slice(0, None, 3))
