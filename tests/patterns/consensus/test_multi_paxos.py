@@ -42,13 +42,13 @@ timeout = "500ms"
 options = { keys = 1, reads = 0.3 }
 [[faults]]
 kind = "stall"
-when = { failpoint = "n2/proposer.send.leading:pre", nth = 90 }
+when = { failpoint = "n2/proposer.send.heartbeat:pre", nth = 90 }
 duration = "900ms"
 [[faults]]
 kind = "partition"
 shape = "isolate"
 target = "n2"
-when = { failpoint = "n2/proposer.send.leading:pre", nth = 90 }
+when = { failpoint = "n2/proposer.send.heartbeat:pre", nth = 90 }
 duration = "880ms"
 """
 
