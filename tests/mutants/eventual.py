@@ -173,7 +173,7 @@ EVENTUAL = (
     Mutant(
         pattern="eventual",
         name="forgets-a-hint-that-grew",
-        edits=(Edit("Handoff.hand_back_to", old="if self.hints[name] == missed:", new="if True:"),),
+        edits=(Edit("Handoff.deliver_hints_to", old="if self.hints[name] == missed:", new="if True:"),),
         check="convergence",
         schedule="eventual/missed-more-meanwhile",
     ),
@@ -183,7 +183,7 @@ EVENTUAL = (
         name="hands-back-once",
         edits=(
             Edit(
-                "Handoff.hand_back_to",
+                "Handoff.deliver_hints_to",
                 old="return",
                 new="""
                 del self.hints[name]

@@ -552,7 +552,7 @@ class Handoff(Role["EventualOptions"]):
     async def start(self) -> None:
         """Restart with the hints that were synced."""
         self.hints: dict[str, MissedUpdate] = self.store.scan("hint/", MissedUpdate)
-        self.spawn(self.hand_back)
+        self.spawn(self.deliver_hints)
 
     @only_in_play
     def variables(self) -> dict[str, Any]:
@@ -571,7 +571,7 @@ class Handoff(Role["EventualOptions"]):
         await self.store.sync("hint")
         await self.reply(hint, HintOk(round=hint.round, replica=hint.replica))
 
-    async def hand_back(self) -> None:
+    async def deliver_hints(self) -> None:
         """Try to deliver all hints from time to time.
 
         This needs no backoff: however many hints there are, a silent replica gets only one in each round.
@@ -579,9 +579,9 @@ class Handoff(Role["EventualOptions"]):
         while True:
             await self.sleep(self.options.handoff_interval)
             for replica in sorted({missed.replica for missed in self.hints.values()}):
-                await self.hand_back_to(replica)
+                await self.deliver_hints_to(replica)
 
-    async def hand_back_to(self, replica: str) -> None:
+    async def deliver_hints_to(self, replica: str) -> None:
         """Send a replica its hints one by one. Stop if it does not answer."""
         hints = {name: missed for name, missed in self.hints.items() if missed.replica == replica}
         for name, missed in hints.items():

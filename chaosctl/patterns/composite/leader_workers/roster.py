@@ -5,7 +5,7 @@ standbys with a full copy of its table of tasks.
 
 A standby passes two stages before it may take over:
 
-    in step    The leader knows that the standby has saved the table, and sends it every change (`Roster.in_step`).
+    caught up  The leader knows that the standby has saved the table, and sends it every change (`Roster.caught_up`).
     in sync    A view names the standby, so the arbiters know that too (`View.in_sync`).
 
 The leader must wait for these standbys at every change of its table. It cannot simply forget a silent one, which might
@@ -29,7 +29,7 @@ class Roster:
         self.sessions: dict[str, int] = {}  # By standby. A session begins when it joins, and ends when it falls silent.
         self.last_session = 0
         self.standby_heard_at: dict[str, float] = {}
-        self.in_step: set[str] = set()
+        self.caught_up: set[str] = set()
 
     def record_arbiter(self, arbiter: str, view_id: ViewId, now: float) -> None:
         """Remember which view an arbiter has on disk. The target becomes the current view once a quorum has it."""
@@ -51,14 +51,14 @@ class Roster:
         """Begin a session with a standby, and return its number. From now on the standby gets every change."""
         self.last_session += 1
         self.sessions[standby] = self.last_session
-        self.in_step.discard(standby)
+        self.caught_up.discard(standby)
         self.standby_heard_at[standby] = now
         return self.last_session
 
-    def mark_in_step(self, standby: str, session: int, now: float) -> None:
-        """Count a standby as in step, if it has saved what it got in its present session."""
+    def mark_caught_up(self, standby: str, session: int, now: float) -> None:
+        """Count a standby as caught up, if it has saved what it got in its present session."""
         if self.sessions.get(standby) == session:
-            self.in_step.add(standby)
+            self.caught_up.add(standby)
             self.standby_heard_at[standby] = now
 
     def drop_silent(self, since: float) -> None:
@@ -66,15 +66,15 @@ class Roster:
         silent = [standby for standby in self.sessions if self.standby_heard_at[standby] < since]
         for standby in silent:
             del self.sessions[standby]
-            self.in_step.discard(standby)
+            self.caught_up.discard(standby)
 
     def update_target(self) -> None:
-        """Set a new target if the standbys that are in step differ from those that the present target names.
+        """Set a new target if the standbys that have caught up differ from those that the present target names.
 
         The leader changes the view one step at a time: it sets no new target until a quorum has saved the last one.
         """
         target = self.target
-        in_sync = (target.leader, *sorted(self.in_step))
+        in_sync = (target.leader, *sorted(self.caught_up))
         if self.is_settled and in_sync != tuple(target.in_sync):
             self.target = View(target.epoch, target.version + 1, target.leader, in_sync)
 

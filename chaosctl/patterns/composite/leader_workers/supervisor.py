@@ -109,7 +109,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
         self.adopt_epoch(heartbeat.epoch)
         self.suspicion.hear(heartbeat.src)
         if self.table.version.is_of_session(heartbeat.epoch, heartbeat.session):
-            await self.store.sync("in-step")
+            await self.store.sync("heartbeat_ack")
             await self.reply(heartbeat, HeartbeatAck(epoch=heartbeat.epoch, session=heartbeat.session))
         elif not self.is_joining:
             self.is_joining = True
@@ -275,7 +275,7 @@ class Supervisor(Role[LeaderWorkersOptions]):
     async def on_heartbeat_ack(self, answer: HeartbeatAck) -> None:
         """Count a standby that has saved what it got."""
         if self.leader_term is not None and answer.epoch == self.leader_term.epoch:
-            self.leader_term.roster.mark_in_step(answer.src, answer.session, self.clock.now())
+            self.leader_term.roster.mark_caught_up(answer.src, answer.session, self.clock.now())
 
     async def on_join(self, join: Join) -> None:
         """Let a standby join."""
