@@ -72,11 +72,16 @@ def _find_revived_write(recording: Recording) -> CheckResult | None:
         if not event.values:
             continue
         discarded = {_hashable_write(key, value) for key, value in event.values}
-        # If the same write was also sent to another node, that node may rightly have applied it.
-        discarded -= _writes_sent_to_others(recording, event.node)
+        later_reads = [read for read in calls_of(recording, "read") if read.invoked.time > event.time and read.result]
+        # A successful read has the result [key, value].
+        suspects = [read for read in later_reads if _hashable_write(*read.result) in discarded]
+        if not suspects:  # A search has to repeat its run to get the messages.
+            continue
 
-        for read in calls_of(recording, "read"):  # A successful read has the result [key, value].
-            if read.invoked.time > event.time and read.result and _hashable_write(*read.result) in discarded:
+        # If the same write was also sent to another node, that node may rightly have applied it.
+        sent_to_others = _writes_sent_to_others(recording, event.node)
+        for read in suspects:
+            if _hashable_write(*read.result) not in sent_to_others:
                 finding = violated(
                     f"{event.node} had discarded a write, but {read_summary(read)}.",
                     event_evidence(event, "discarded it"),
