@@ -148,12 +148,12 @@ def test_real_processes_keep_the_order_only_if_asked(on_processes):
 
 @pytest.mark.thorough
 def test_swarm_keeps_the_order_that_a_pattern_declares_and_says_so():
-    def swarm():
-        return CliRunner().invoke(app, ["explore", "--seeds", "4", "--workers", "1", "--json", "counter.toml"])
+    def swarm(seeds):
+        return CliRunner().invoke(app, f"explore --seeds {seeds} --limit 4 --workers 1 --json counter.toml")
 
-    unordered = swarm()
+    unordered = swarm(seeds=1000)
     declare_order()
-    ordered = swarm()
+    ordered = swarm(seeds=4)
 
     assert (unordered.exit_code, ordered.exit_code) == (1, 0), ordered.output
     assert "reordering" in json.loads(ordered.stdout)["untried"]

@@ -116,7 +116,7 @@ def test_the_time_that_a_sweep_advises_gives_it_a_verdict():
 def test_explore_keeps_the_stated_times_although_they_are_too_short(stated):
     File(SLOW_GOSSIP, grace="10ms").write()
     text = dump(load_file(Path("e.toml"), catalogue(), [stated]))
-    jobs = (SeedJob(text, seed, swarm=True) for seed in range(30))
+    jobs = (SeedJob(text, seed, swarm=True) for seed in range(1000))
     too_short = next(job for job in jobs if run_seed(job).is_suspected)
     experiment = load_file(record_seed(too_short, Path("results")).folder / "experiment.toml", catalogue())
     assert (experiment.grace, experiment.settle, experiment.workload.timeout) == (0.01, 0.01, 0.5)

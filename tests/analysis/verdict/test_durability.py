@@ -220,12 +220,14 @@ def test_an_accepted_loss_excuses_no_divergence():
 
 @pytest.mark.thorough
 def test_explore_accepts_the_loss_that_the_file_accepts():
-    arguments = ["explore", "--seeds", "8", "--workers", "1"]
+    def exit_code(file, seeds):
+        return CliRunner().invoke(app, ["explore", f"--seeds={seeds}", "--limit=8", "--workers=1", str(file)]).exit_code
+
     workload = 'kind = "key-value"'
     system = f'{EVENTUAL}, options = {{ conflict = "last-writer-wins" }}'
-    assert CliRunner().invoke(app, [*arguments, str(write_file(system, ISOLATION, workload))]).exit_code == 1
+    assert exit_code(write_file(system, ISOLATION, workload), seeds=1000) == 1
     accepting = write_file(system, ISOLATION, workload, limit(1))
-    assert CliRunner().invoke(app, [*arguments, str(accepting)]).exit_code == 0
+    assert exit_code(accepting, seeds=8) == 0
 
 
 # No pass comes with damage.

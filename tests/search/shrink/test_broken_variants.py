@@ -55,7 +55,7 @@ def found_and_shrunk(variant):
     """Return the verdict of the first seed of a swarm that fails, and what `explore` shrinks that run to."""
     pattern, broken = variant.split("/")
     text = dump(load(f'name = "x"\nsystem = {{ pattern = "{pattern}", broken = "{broken}" }}', catalogue()))
-    for seed in range(50):
+    for seed in range(2000):
         run = simulate_drawn(plan_of_job(SeedJob(text, seed, swarm=True)), stated_keys=())
         if run.verdict.verdict == "fail":
             return run.verdict, shrink(run.plan.experiment, seed, Budget(work=EXPLORATION_WORK))
