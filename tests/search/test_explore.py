@@ -75,7 +75,7 @@ def test_seeds_fix_the_work_and_a_pass_counts_the_untried_single_faults(workers)
 
 @pytest.mark.thorough
 def test_single_faults_and_seeds_take_turns(workers, monkeypatch):
-    monkeypatch.setattr("chaosctl.search.sweep.runner.TURN_S", 0)
+    monkeypatch.setattr("chaosctl.search.sweep.runner.ROUND_S", 0)
     workers.verdict_of = lambda _job: "pass"
     explore(f"{UNDER_LOAD} --seeds 3")
     assert [job.swarm for job in workers.jobs[1:]] == [False, True] * 3
