@@ -1,21 +1,28 @@
 """How soon does `explore` find known slips of Raft, Multi-Paxos and Viewstamped Replication?
 
-Each search has one worker, begins at seed 0, and has a file that names only the pattern and its slip. A failure counts
-only if the correct protocol does not fail under the same faults.
+Each search is that of `explore`, with its single faults and its seeds from 0 on, and has a file that names only the
+pattern and its slip. It runs in this process, with the CPU time as its clock. A failure counts only if the correct
+protocol does not fail under the same faults.
 """
 
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterable, Iterator
 from itertools import count
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from unittest.mock import Mock, patch
 
 from benchmarks.rows import Row, Size
 from benchmarks.simulating import simulate
 from chaosctl.experiment.load import load
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
+from chaosctl.runner.plan import make_plan
 from chaosctl.runner.search_runs import simulate_drawn
-from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
+from chaosctl.search.explore import Display, ExploreOptions, explore_nodes
+from chaosctl.search.seed_job import SeedJob, SeedResult, plan_of, run_seed
 
 FOLDER = Path(__file__).parents[1] / "tests" / "mutants" / "slips"
 RAFT_SLIPS = (
@@ -35,21 +42,23 @@ SLIPS = {
     **dict.fromkeys(RAFT_SLIPS, "raft_slips.py"),
     **dict.fromkeys(PAXOS_SLIPS, "paxos_slips.py"),
 }
-BUDGET_S = {Size.TINY: 0, Size.NORMAL: 120, Size.LONG: 1200}
+OTHER_SLIPS = {"arrival-order": "primary_backup_slips.py"}
+"""Slips of other protocols, which do not count towards the goal."""
+BUDGET_S = {Size.TINY: 0.1, Size.NORMAL: 120, Size.LONG: 1200}
 
 
 def measure(size: Size) -> Iterator[Row]:
     budget_s = BUDGET_S[size]
     found = 0
-    for slip in list(SLIPS)[: 1 if size is Size.TINY else None]:
-        cpu_s, seeds, checks = _search(slip, budget_s)
-        found += bool(checks)
-        yield Row(f"{slip}: CPU of the search", cpu_s, "s", note=f"{checks or 'not found'}, {seeds} seeds")
-    yield Row(f"slips found in {budget_s} s each, of {len(SLIPS)}", found, at_least=10)
+    for slip in [*SLIPS, *OTHER_SLIPS][: 1 if size is Size.TINY else None]:
+        cpu_s, failure = _search(slip, budget_s)
+        found += bool(failure) and slip in SLIPS
+        yield Row(f"{slip}: CPU of the search", cpu_s, "s", note=failure or "not found")
+    yield Row(f"slips found in {budget_s} s each, of {len(SLIPS)}", found, at_least=11)
 
     leaders = messages = 0
     start_s = time.process_time()
-    for job in _jobs("raft", "", budget_s / 4):
+    for job in _raft_jobs(budget_s / 8):
         events = list(simulate_drawn(plan_of(job), stated_keys=()).recording.events)
         leaders += sum(row.event == "became_leader" for row in events) - 1
         messages += events[-1].after_message
@@ -58,23 +67,53 @@ def measure(size: Size) -> Iterator[Row]:
     yield Row("Raft: messages per CPU second", messages / cpu_s, note="see the known limits")
 
 
-def _search(slip: str, budget_s: float) -> tuple[float, int, str]:
-    """Return the CPU seconds and the seeds until the first failure, and the checks that failed, if any did."""
+def _search(slip: str, budget_s: float) -> tuple[float, str]:
+    """Return the CPU seconds until the first failure, and what failed in which run. That is "" without a failure."""
     start_s = time.process_time()
-    for job in _jobs(str(FOLDER / SLIPS[slip]), slip, budget_s):
-        result = run_seed(job)
-        cpu_s = time.process_time() - start_s
-        if result.violated:
-            twin = simulate(dump(plan_of(job).experiment), 'system.broken=""', seed=job.seed)
-            assert not twin.verdict.violated, f"the correct protocol fails seed {job.seed} of {slip} too"
-            break
-    return cpu_s, job.seed + 1, ", ".join(result.violated)
+    experiment = experiment_of(slip)
+    display = Display(progress=lambda _state: None, say=lambda _text: None, watch_run=Mock())
+    with (
+        TemporaryDirectory() as results,
+        patch("chaosctl.search.explore.workers_for", return_value=_ThisProcess()),
+        patch("chaosctl.search.sweep.runner.time", SimpleNamespace(perf_counter=time.process_time)),
+    ):
+        options = ExploreOptions(seconds=budget_s)
+        last = explore_nodes(make_plan(experiment, seed=0), options, Path(results), display).results[-1]
+    cpu_s = time.process_time() - start_s
+    if not last.violated:
+        return cpu_s, ""
+
+    job = SeedJob(dump(experiment), last.seed, swarm=last.schedule is None, schedule=last.schedule)
+    failed = simulate_drawn(plan_of(job), stated_keys=()).plan.experiment
+    twin = simulate(dump(failed), 'system.broken=""', seed=job.seed)
+    assert not twin.verdict.violated, f"the correct protocol fails seed {job.seed} of {slip} too"
+    return cpu_s, f"{', '.join(last.violated)}, by {_describe(job)}"
 
 
-def _jobs(pattern: str, broken: str, budget_s: float) -> Iterator[SeedJob]:
+def experiment_of(slip: str) -> Experiment:
+    """Return an experiment that names only the slip and its pattern."""
+    file = FOLDER / {**SLIPS, **OTHER_SLIPS}[slip]
+    return load(f'system = {{ pattern = "{file}", broken = "{slip}" }}', catalogue())
+
+
+def _describe(job: SeedJob) -> str:
+    if not job.swarm:
+        return "a single fault" if job.schedule else "the run without faults"
+    return f"the {'moving partition' if plan_of(job).adversary else 'storm'} of seed {job.seed}"
+
+
+class _ThisProcess:
+    """A pool without workers, so that the CPU time of this process is that of the search."""
+
+    def run(self, jobs: Iterable[SeedJob], _seconds: float | None) -> Generator[tuple[SeedJob, SeedResult]]:
+        for job in jobs:
+            yield job, run_seed(job)
+
+
+def _raft_jobs(budget_s: float) -> Iterator[SeedJob]:
     """Yield the first seed, and further ones while CPU time is left."""
     end_s = time.process_time() + budget_s
-    text = dump(load(f'system = {{ pattern = "{pattern}", broken = "{broken}" }}', catalogue()))
+    text = dump(load('system.pattern = "raft"', catalogue()))
     for seed in count():
         yield SeedJob(text, seed, swarm=True)
         if time.process_time() >= end_s:

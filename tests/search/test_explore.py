@@ -201,7 +201,7 @@ def test_it_stops_at_the_first_failure_and_leaves_a_file_that_repeats_it():
 @pytest.mark.thorough
 def test_it_finds_a_bug_of_a_manual_failover_and_tells_only_a_small_run():
     Path("pair.toml").write_text('system = { pattern = "primary-backup", broken = "ack-before-replication" }')
-    result = chaosctl("explore pair.toml --seeds 1 --limit 1")
+    result = chaosctl("explore pair.toml --seeds 1000 --limit 1 --workers 1")
 
     assert result.exit_code == 1
     _original, small = sorted(Path("results/pair").glob("2*"))
@@ -211,7 +211,9 @@ def test_it_finds_a_bug_of_a_manual_failover_and_tells_only_a_small_run():
     assert str(small) in report
     assert (small / "controls.json").exists()
     [file] = Path("results/pair/shrink").iterdir()
-    assert [fault.kind for fault in load_file(file, catalogue()).faults] == ["partition", "operator"]
+    *others, last = [fault.kind for fault in load_file(file, catalogue()).faults]
+    assert last == "operator"
+    assert len(others) <= 1  # The promotion may overtake a copy without any other fault.
     assert chaosctl(f"run --simulate --set 'system.broken=\"\"' {file}").exit_code == 0
 
 

@@ -11,55 +11,25 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.swarm import draw_experiment
+from chaosctl.search.swarm import draw_plan
 from chaosctl.search.swarm.pilot import pilot_of
 from chaosctl.support.errors import BadInput
 from tests.conftest import plan_of
+from tests.search.parrot import echo_file
 
 VIEWSTAMPED = Path(__file__).parents[1] / "mutants" / "slips" / "viewstamped.py"
 
-ECHO = """
-from chaosctl import Message, Pattern, Role
-
-class Echo(Message):
-    echo: str
-class EchoOk(Message):
-    echo: str
-class Hello(Message):
-    pass
-class Alarm(Message):
-    pass
-
-class Parrot(Role):
-    async def on_echo(self, echo: Echo) -> None:
-        self.emit("heard")
-        await self.store.sync("always")
-        await self.send("n1", Hello())
-        if echo.echo == "fire":
-            self.emit("alarmed")
-            await self.store.sync("rarely")
-            await self.send("n1", Alarm())
-        await self.reply(echo, EchoOk(echo=echo.echo))
-
-ECHO = Pattern(name="parrot", summary="", roles={"parrot": Parrot}, workloads=("echo",), checks=("echo",), %s)
-"""
-
-
-def echo_file(keywords=""):
-    Path("parrot.py").write_text(ECHO % keywords)
-    Path("parrot.toml").write_text(text := f'system.pattern = "{Path.cwd()}/parrot.py"\n')
-    return text
-
 
 def draws(text, seeds=40):
+    """Return the experiments of the first seeds, without the faults that some of them choose during the run."""
     experiment = load(text, catalogue())
-    return [draw_experiment(experiment, seed) for seed in range(seeds)]
+    return [draw_plan(experiment, seed).experiment for seed in range(seeds)]
 
 
 @pytest.mark.conformance
 def test_bug_that_needs_two_changes_of_leader_is_found_and_is_an_ordinary_run():
     Path("vr.toml").write_text(f'system = {{ pattern = "{VIEWSTAMPED}", broken = "longest-log" }}')
-    assert CliRunner().invoke(app, "explore --limit 1 --seeds 100 --workers 1 vr.toml").exit_code == 1
+    assert CliRunner().invoke(app, "explore --limit 1 --seeds 2000 --workers 1 vr.toml").exit_code == 1
     [file] = Path("results").glob("*/shrink/*.toml")
     assert CliRunner().invoke(app, f"run --simulate -q {file}").exit_code == 1
     assert CliRunner().invoke(app, f"run --simulate -q --set 'system.broken=\"\"' {file}").exit_code == 0
@@ -93,6 +63,14 @@ def test_faults_stay_within_the_claim():
     experiments = draws(echo_file('tolerates=("loss", "pause")'))
     assert {fault.kind for experiment in experiments for fault in experiment.faults} == {"loss", "pause"}
     assert all(experiment.faults for experiment in experiments)
+
+
+@pytest.mark.thorough
+def test_storms_aim_only_at_messages_that_cross_the_network():
+    faults = [fault for experiment in draws(echo_file()) for fault in experiment.faults]
+    selected = {getattr(fault, "message", None) for fault in faults}
+    awaited = {fault.when.message for fault in faults if fault.when}
+    assert selected | awaited == {None, "hello"}
 
 
 @pytest.mark.parametrize(("keywords", "word"), [('tolerates=("los",)', "los"), ('swarm={"disk.snyc": ["1s"]}', "snyc")])

@@ -1,6 +1,6 @@
 """Each seed of a swarm draws its own valid faults and option values.
 
-`draw_experiment` keeps some of the faults of an experiment, and varies their times, targets and strengths.
+`draw_plan` keeps some of the faults of an experiment, and varies their times, targets and strengths.
 """
 
 from itertools import chain, pairwise
@@ -14,7 +14,7 @@ from chaosctl.runner.catalogue import catalogue, load_workload
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search import swarm
 from chaosctl.search.seed_job import SeedJob, plan_of, run_seed
-from chaosctl.search.swarm import draw_experiment, offers_of
+from chaosctl.search.swarm import draw_plan, offers_of
 from chaosctl.search.swarm.given_faults import vary_faults
 from chaosctl.support.errors import BadInput
 from chaosctl.support.units import NS_PER_MS
@@ -69,7 +69,7 @@ def _only_given_faults(monkeypatch):
 def draw_schedules(seeds=50):
     """Return one list of faults per seed."""
     experiment = load(MANY_FAULTS, catalogue())
-    return [draw_experiment(experiment, seed).faults for seed in range(seeds)]
+    return [draw_plan(experiment, seed).experiment.faults for seed in range(seeds)]
 
 
 def draw_faults(kind):
@@ -81,7 +81,7 @@ def draw_faults(kind):
 @pytest.mark.conformance
 def test_drawn_experiment_round_trips():
     for seed, name in enumerate(first_of_each_pattern(EXPERIMENTS)):
-        drawn = draw_experiment(load_file(EXPERIMENTS[name], catalogue()), seed)
+        drawn = draw_plan(load_file(EXPERIMENTS[name], catalogue()), seed).experiment
         assert load(dump(drawn), catalogue()) == drawn, (name, seed)
 
 
@@ -135,7 +135,7 @@ def test_explicit_endpoints_are_kept():
     system = { pattern = "raft-election", nodes = 3 }
     faults = [{ kind = "loss", from = "n1", to = "n2", probability = 0.5, at = "1s", duration = "500ms" }]
     """
-    drawn = [draw_experiment(load(text, catalogue()), seed).faults[0] for seed in range(20)]
+    drawn = [draw_plan(load(text, catalogue()), seed).experiment.faults[0] for seed in range(20)]
     assert {(fault.source, fault.dest) for fault in drawn} == {("n1", "n2")}
     assert len({fault.message for fault in drawn}) > 2
 
@@ -174,14 +174,17 @@ count = 3
 restart_after = "1s"
 """
     experiment = load(NO_FAULTS + repeated_crash, catalogue())
-    crashes = [draw_experiment(experiment, seed).faults[0] for seed in range(100)]
+    crashes = [draw_plan(experiment, seed).experiment.faults[0] for seed in range(100)]
     waiting = sum(crash.every.low > crash.restart_after.low for crash in crashes)
     assert 0.3 < waiting / len(crashes) < 0.7
 
 
 @pytest.mark.thorough
 def test_a_seed_draws_the_same_each_time():
-    assert draw_experiment(load(MANY_FAULTS, catalogue()), 7) == draw_experiment(load(MANY_FAULTS, catalogue()), 7)
+    assert (
+        draw_plan(load(MANY_FAULTS, catalogue()), 7).experiment
+        == draw_plan(load(MANY_FAULTS, catalogue()), 7).experiment
+    )
 
 
 CHOICES = """
@@ -195,7 +198,7 @@ CHOICES = """
 def test_overrides_beat_swarm_choices():
     def chosen(*overrides):
         experiment = load(EXPERIMENT + CHOICES, catalogue(), overrides=overrides)
-        systems = [draw_experiment(experiment, seed).system for seed in range(30)]
+        systems = [draw_plan(experiment, seed).experiment.system for seed in range(30)]
         return {(system.nodes, system.options.get("pre_vote")) for system in systems}
 
     assert chosen() == {(3, True), (3, False), (5, True), (5, False)}
@@ -220,7 +223,7 @@ def test_incompatible_choices_are_not_combined():
 "system.options.pre_vote" = [true, false]
 """
     experiment = load(EXPERIMENT + choices, catalogue())
-    drawn = [draw_experiment(experiment, seed).system.options for seed in range(40)]
+    drawn = [draw_plan(experiment, seed).experiment.system.options for seed in range(40)]
     chosen = {(options["election_timeout_min"], options.get("election_timeout_max")) for options in drawn}
     assert chosen == {(0.1, 0.15), (0.1, 0.2), (0.19, 0.2), (0.19, None)}
     assert {options["pre_vote"] for options in drawn if options["election_timeout_min"] == 0.19} == {True, False}
@@ -245,7 +248,7 @@ def test_unsupported_key_is_refused(line, message):
 @pytest.mark.thorough
 def test_faults_active_from_the_start_stay():
     for seed in range(20):
-        assert draw_experiment(load(MANY_FAULTS, catalogue()), seed).faults[0].name == "lossy"
+        assert draw_plan(load(MANY_FAULTS, catalogue()), seed).experiment.faults[0].name == "lossy"
 
 
 @pytest.mark.thorough
@@ -269,7 +272,7 @@ target = "n2"
 after = "first"
 duration = "100ms"
 """
-    schedules = [draw_experiment(load(text, catalogue()), seed).faults for seed in range(30)]
+    schedules = [draw_plan(load(text, catalogue()), seed).experiment.faults for seed in range(30)]
     second_alone = [faults[0] for faults in schedules if len(faults) == 1 and faults[0].name == "second"]
     second_after_first = [faults[1] for faults in schedules if len(faults) == 2]
     assert {fault.after for fault in second_alone} == {None}
@@ -318,4 +321,4 @@ def test_an_offer_does_not_override_a_key_that_is_set_to_its_default(monkeypatch
 
     lossless = load(text, catalogue(), overrides=["network.loss=0%"])
     assert "network.loss" not in offers_of(lossless)
-    assert draw_experiment(lossless, seed=1).network.loss == 0
+    assert draw_plan(lossless, seed=1).experiment.network.loss == 0
