@@ -17,6 +17,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
+from functools import cached_property
 from itertools import groupby, pairwise
 from typing import Any
 
@@ -46,11 +47,11 @@ from chaosctl.support.units import END_OF_TIME, to_ns
 MAX_ROWS = 80
 
 CAPTION = (
-    '"!" marks evidence. A message is drawn when it is sent, and a write at its fsync. '
+    '"!" marks evidence. A row is drawn when its first node sends, or ends its fsync. '
     "`chaosctl report --transcript` has the repeats and all other steps."
 )
 
-_FLAT_OBJECT = re.compile(r"\{[^{}]*=[a-z][^{}]*\}")
+_FLAT_OBJECT = re.compile(r"\{[^{}]*=[A-Za-z][^{}]*\}")
 """Matches an object such as a command, but no table of numbers, whose keys are data."""
 
 
@@ -73,7 +74,8 @@ class TraceSteps:
         self._threads = self._threads_to_follow(recording, scopes[0])
         self._notes = _notes_of_whole_run(recording, entries, scopes[0])
 
-        findings = self._cited | set(self._audits(recording))
+        audits = set(self._audits(recording))
+        findings = self._cited | audits
         unneeded = set(self._unneeded(run.experiment.generated.healthy_load))
         heartbeats: set[Action] = set()
         # If the check has waited in vain, a step is missing, and any other step may show what happened instead.
@@ -82,7 +84,7 @@ class TraceSteps:
             heartbeats = set(filter(self._is_heartbeat, self._actions))
         first_of = _first_occurrences(entries, unneeded)
         news = {action for action, first in first_of.items() if action is first} - heartbeats
-        news |= self._last_heartbeats(heartbeats, entries)
+        news |= _last_heartbeats(heartbeats, self._cited - audits, entries)
         needed = (_with_their_triggers(news, self._actions) - unneeded) | self._causes
         self._shown = needed.difference(_told_by_events(self._actions)) | findings
         self._repeated = {first for action, first in first_of.items() if action not in self._shown}
@@ -165,26 +167,6 @@ class TraceSteps:
     def _is_heartbeat(self, action: Action) -> bool:
         return isinstance(action, TracedMessage) and action.name in self._info.vocabulary.periodic_messages
 
-    def _last_heartbeats(self, heartbeats: set[Action], entries: Sequence[Entry]) -> set[Action]:
-        """Return the last heartbeat of each type and link that a node sent or got before its last evidence.
-
-        Even if no step reacts to it, it shows the state that the node relied on, such as a lease.
-        """
-        evidence = [action for action in self._actions if action in self._cited]
-        until_ns = {action.node: action.row.time for action in evidence if action.thread not in self._final_reads}
-        last_by_link: dict[Hashable, Action] = {}
-        for entry in entries:
-            match entry:
-                case TracedMessage():
-                    message, node, time_ns = entry, entry.sender, entry.row.time
-                case Delivered():
-                    message, node, time_ns = entry.message, entry.message.receiver, entry.time_ns
-                case _:
-                    continue
-            if message in heartbeats and time_ns <= until_ns.get(node, -END_OF_TIME):
-                last_by_link[node, message.sender, message.receiver, message.name] = message
-        return set(last_by_link.values())
-
     def _audits(self, recording: Recording) -> Iterator[Action]:
         """Yield the responses to all final audits if one is cited, because the wrong balance may be in any of them."""
         audits = {audit.call.invoked.index for audit in final_audits(recording)}
@@ -250,15 +232,24 @@ class TraceSteps:
             rank=self._rank_of(message),
         )
 
+    @cached_property
+    def _accounts_in_events(self) -> set[str]:
+        """The accounts that the shown events name, such as those that a node has prepared to change."""
+        accounts: set[str] = set()
+        for event in self._shown:
+            if isinstance(event, Emitted):
+                accounts.update(*(value for value in event.fields.values() if isinstance(value, dict)))
+        return accounts
+
     def _fields_of(self, message: TracedMessage) -> dict[str, Any]:
-        """Return the fields to show. An audit has only the accounts that differ from their opening balance."""
+        """Return the fields to show. An audit has only the accounts that have changed, or that should have."""
         balances = message.fields.get("balances")
         if not self._opening_balances or not isinstance(balances, dict):
             return message.fields
         changed = {}
         for account, balance in balances.items():
             opening = self._opening_balances.get(account)
-            if balance != opening:
+            if balance != opening or account in self._accounts_in_events:
                 changed[account] = f"{opening}->{balance}"
         return {**message.fields, "balances": changed, "unchanged": len(balances) - len(changed)}
 
@@ -367,6 +358,26 @@ def _causal_past(evidence: set[Action], entries: Sequence[Entry]) -> set[Action]
     return {action for action in actions if action.row.time <= until_ns.get(action.node, -END_OF_TIME)}
 
 
+def _last_heartbeats(heartbeats: set[Action], evidence: set[Action], entries: Sequence[Entry]) -> set[Action]:
+    """Return the last heartbeat of each type and link that a node sent or got before its last evidence.
+
+    Even if no step reacts to it, it shows the state that the node relied on, such as a lease.
+    """
+    until_ns = {action.node: action.row.time for action in sorted(evidence, key=lambda each: each.row.time)}
+    last_by_link: dict[Hashable, Action] = {}
+    for entry in entries:
+        match entry:
+            case TracedMessage():
+                message, node, time_ns = entry, entry.sender, entry.row.time
+            case Delivered():
+                message, node, time_ns = entry.message, entry.message.receiver, entry.time_ns
+            case _:
+                continue
+        if message in heartbeats and time_ns <= until_ns.get(node, -END_OF_TIME):
+            last_by_link[node, message.sender, message.receiver, message.name] = message
+    return set(last_by_link.values())
+
+
 def _told_by_events(actions: Sequence[Action]) -> Iterator[TracedMessage]:
     """Yield the messages within a node that no fault has hit, and at whose start or end the node reports an event."""
     instants = {(action.node, action.row.time) for action in actions if isinstance(action, Emitted)}
@@ -382,7 +393,9 @@ def _has_arguments(message: TracedMessage) -> bool:
 
 
 def _stays_in_node(message: TracedMessage) -> bool:
-    """Return whether a node sends a message only to itself, and not as one copy of a broadcast."""
+    """Return whether a node sends a message to itself, and neither as part of a broadcast nor in answer to one."""
+    if message.request and not _stays_in_node(message.request):
+        return False
     receivers = {copy.receiver for copy in message.round.messages if copy.sender == message.sender}
     return receivers == {message.sender}
 
