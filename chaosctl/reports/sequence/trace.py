@@ -8,11 +8,9 @@ need, so a trace leaves out only these:
 - *Repeats*: steps that equal an earlier one, and that lead to nothing new.
 - Heartbeats and polls, but for those that a step reacts to, and the last ones of a node before its evidence.
 - The work for other operations than those of the evidence, where the failure does not need it: see `_unneeded`.
-- A message from one role of a node to another, if the node reports an event as it sends or receives it.
 - If more than MAX_ROWS remain, those farthest from the evidence, its causes and the faults. A fold counts them.
 """
 
-import re
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Sequence
@@ -51,9 +49,6 @@ CAPTION = (
     "`chaosctl report --transcript` has the repeats and all other steps."
 )
 
-_FLAT_OBJECT = re.compile(r"\{[^{}]*=[A-Za-z][^{}]*\}")
-"""Matches an object such as a command, but no table of numbers, whose keys are data."""
-
 
 class TraceSteps:
     """Turns all `entries` of a shrunk run into steps. `checks` have failed, and the first is the one to explain."""
@@ -85,8 +80,7 @@ class TraceSteps:
         first_of = _first_occurrences(entries, unneeded)
         news = {action for action, first in first_of.items() if action is first} - heartbeats
         news |= _last_heartbeats(heartbeats, self._cited - audits, entries)
-        needed = (_with_their_triggers(news, self._actions) - unneeded) | self._causes
-        self._shown = needed.difference(_told_by_events(self._actions)) | findings
+        self._shown = (_with_their_triggers(news, self._actions) - unneeded) | self._causes | findings
         self._repeated = {first for action, first in first_of.items() if action not in self._shown}
         self._overtaken = _overtaken(entries, self._shown)
 
@@ -290,24 +284,7 @@ def fitted(steps: Sequence[Step]) -> list[Step]:
             result += part
         else:
             result.append(Note(time_ns=part[0].time_ns, text=f"({len(part)} more steps)", kind="fold"))
-    return list(_with_keys_only_once(result))
-
-
-def _with_keys_only_once(steps: Sequence[Step]) -> Iterator[Step]:
-    """Yield the steps with "{c1 write 7}" in place of each "{client=c1 f=write value=7}" but the first."""
-    seen = set()
-
-    def shortened(match: re.Match[str]) -> str:
-        if match[0] in seen:
-            return re.sub(r"\w+=", "", match[0])
-        seen.add(match[0])
-        return match[0]
-
-    for step in steps:
-        if isinstance(step, Arrow):
-            yield replace(step, label=_FLAT_OBJECT.sub(shortened, step.label))
-        else:
-            yield replace(step, text=_FLAT_OBJECT.sub(shortened, step.text))
+    return result
 
 
 def step_sentence(step: Step) -> str:
@@ -376,16 +353,6 @@ def _last_heartbeats(heartbeats: set[Action], evidence: set[Action], entries: Se
         if message in heartbeats and time_ns <= until_ns.get(node, -END_OF_TIME):
             last_by_link[node, message.sender, message.receiver, message.name] = message
     return set(last_by_link.values())
-
-
-def _told_by_events(actions: Sequence[Action]) -> Iterator[TracedMessage]:
-    """Yield the messages within a node that no fault has hit, and at whose start or end the node reports an event."""
-    instants = {(action.node, action.row.time) for action in actions if isinstance(action, Emitted)}
-    for message in actions:
-        if not isinstance(message, TracedMessage) or message.faults or not _stays_in_node(message):
-            continue
-        if (message.sender, message.row.time) in instants or (message.sender, message.delivered_ns) in instants:
-            yield message
 
 
 def _has_arguments(message: TracedMessage) -> bool:
