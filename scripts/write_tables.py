@@ -175,8 +175,8 @@ def _verdict(column: dict[str, Any]) -> str:
 def _cell(value: dict[str, Any] | None, statistics: Sequence[str], unit: str) -> str:
     if value is None:
         return "-"
-    if value["upper_bound"] and not value[statistics[-1]]:
-        return bounds_text((0, value["upper_bound"]), unit)
+    if value["upper_bound"] and not value["at_least"] and (statistics == ("median",) or not value[statistics[-1]]):
+        return bounds_text((value["lower_bound"], value["upper_bound"]), unit)
     write_number = at_least_text if value["at_least"] else value_text
     return " .. ".join(dict.fromkeys(write_number(value[name], unit) for name in statistics))
 

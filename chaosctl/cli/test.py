@@ -21,6 +21,9 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import MaelstromOptions, experiment_text
 from chaosctl.recording.files.origin import Origin
 from chaosctl.recording.files.stored_run import read_run
+from chaosctl.reports.screen.layout import print_screen
+from chaosctl.reports.screen.of_run import screen_of
+from chaosctl.reports.terminal.full import standard_console
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.planning import plan_of
@@ -144,7 +147,11 @@ def try_node(
             plan = replace(_plan(text, run_seed), origin=_origin(options, text))
             result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
             command.add(result.folder)
-            print_run(read_run(result.folder), as_json=as_json, show_all=as_json)
+            run = read_run(result.folder)
+            if as_json:
+                print_run(run, as_json=True, show_all=True)
+            else:
+                print_screen(screen_of(run), standard_console())
             if result.exit_code != ExitCode.PASSED:
                 raise typer.Exit(result.exit_code)
 

@@ -261,9 +261,9 @@ def _untested_in_paxos(recording: Recording) -> Iterator[str]:
     if before_proposals:
         yield f"a decision during {quoted_names(before_proposals)}: proposals had not begun"
     if after_choice and not during_decision:
-        yield f"an undecided value: one was chosen before {quoted_names(after_choice)}"
+        yield f"deciding under faults: a value was chosen before {quoted_names(after_choice)}"
     if during_decision and not after_choice:
-        yield f"a chosen value: none was chosen before {quoted_names(during_decision)}"
+        yield f"a fault after the decision: {quoted_names(during_decision)} began before it"
     if any(was_chosen_before(recording, fault.start_ns) for fault in after_choice):
         yield "the need for a quorum: nodes answer a chosen value from memory"
 

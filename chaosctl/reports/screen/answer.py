@@ -58,6 +58,7 @@ ELECTION_WORKLOADS = ("leadership", "none")
 """They store no data. What they must keep consistent is who the leader is."""
 
 CONSISTENT = "the data stayed consistent"
+CONSISTENT_IN_THE_END = "the data ended consistent, and this design lets reads see a partial commit"
 
 LATENCY_RISE = 2
 """The answer mentions a latency that is this many times as high during faults as before them."""
@@ -91,7 +92,7 @@ def brief_answer(run: StoredRun) -> str:
     if verdict.verdict is not Verdict.PASS:
         return printable(_first_failed(run, is_about_data=True) or _brief_reason(run, verdict))
     parts = [anomaly.text for anomaly in found_anomalies(run)[:1]]
-    if data_clause(run) == CONSISTENT:
+    if data_clause(run) in (CONSISTENT, CONSISTENT_IN_THE_END):
         parts = ["data consistent"]
     metric = "downtime" if counted_outages(run.recording) else "availability"
     if value := measured_text(run, metric, overall_value(run, metric)):
@@ -216,7 +217,7 @@ def _intact_data_clause(run: StoredRun) -> str:
     if recording.info.workload in ELECTION_WORKLOADS:
         return _leaders_clause(run)
     if all(check.rank is not Rank.DATA for check in checks):
-        return "no wrong data was seen"
+        return _leaders_clause(run) or "no wrong data was seen"
     return _consistent_data_clause(run)
 
 
@@ -224,7 +225,7 @@ def _consistent_data_clause(run: StoredRun) -> str:
     if may_hide_loss(run) or DURABILITY in skipped_checks(run.recording):
         return "no response was wrong, but a lost write could have gone unnoticed"
     if (fractured := overall_value(run, "fractured-reads")) and fractured.value:
-        return "reads saw partial commits, as this design allows, but none remained"
+        return CONSISTENT_IN_THE_END
     return CONSISTENT
 
 
@@ -232,7 +233,7 @@ def _leaders_clause(run: StoredRun) -> str:
     overlap = overall_value(run, "dual-leader-time")
     if overlap and overlap.value:
         if any(threshold.result is Verdict.FAIL for threshold in run.thresholds):  # It would seem to be the cause.
-            return "no wrong data was seen"
+            return _leaders_clause(run) or "no wrong data was seen"
         return f"two nodes claimed to be leader for {measured_text(run, 'dual-leader-time', overlap)}"
     return "there were never two leaders at once" if overlap and not overlap.is_lower_bound else ""
 
@@ -250,23 +251,17 @@ def _decisive_clause(run: StoredRun, verdict: VerdictDocument) -> str:
     if not missed or failed_checks(run):
         return ""
     clause = _missed_threshold_clause(run, missed[0])
-    if missed[0].metric in ("downtime", "availability", "failover-time"):  # These tell what the clients suffered.
+    if missed[0].metric == "downtime":
         return clause
-    return join_nonempty("; ", _harm_to_clients(run), clause)
-
-
-def _harm_to_clients(run: StoredRun) -> str:
-    """Return the outage or else the failed requests in a few words, or "" if there were none."""
-    if outages := counted_outages(run.recording):
-        return f"the system {_downtime_predicate(run, outages)}"
-    return _failures_clause(run)
+    failures = "" if missed[0].metric == "availability" else _failures_clause(run)  # It would be a second percentage.
+    return join_nonempty("; ", _outage_clause(run) or failures, clause)
 
 
 def _stall_clause(run: StoredRun, finding: str) -> str:
     """Return a finding about progress without its details, which are in a note, and an outage that never ended."""
     clause = finding.partition(": ")[0]
     if any(outage.is_open for outage in counted_outages(run.recording)) and len(clause) <= COLUMNS // 2:
-        return f"{clause}, and {_harm_to_clients(run)}"
+        return f"{clause}, and {_outage_clause(run)}"
     return clause
 
 
@@ -318,7 +313,9 @@ def _outage_clause(run: StoredRun) -> str:
     is_minority = local is not None and _is_of_minority(recording, local.outage)
     system = "the majority" if is_minority and not has_many_faults(recording) else "the system"
 
-    if local and local.outage.seconds > longest_s:
+    # Amid many failures, some come in a row by chance. That is no outage of its own.
+    partial_s = max(map(_lost_seconds, degraded_periods(recording)), default=0)
+    if local and local.outage.seconds > max(longest_s, partial_s):
         homes = [home for home in (*recording.info.nodes, *recording.info.regions) if home in local.homes]
         others = "the minority" if is_minority else f"the clients of {name_nodes(homes)}"
         length = outage_text(recording, [local.outage])
@@ -334,7 +331,7 @@ def _outage_clause(run: StoredRun) -> str:
     if not _failures_clause(run):
         return f"{_all_succeeded(run)}, but some had to wait out {_downtime_text(run)} of downtime"
     clause = f"{system} {_downtime_predicate(run, outages)}"
-    if any(_lost_seconds(period) > longest_s for period in degraded_periods(recording)):
+    if partial_s > longest_s:
         return f"{clause}, and {_failures_clause(run)}"
     return clause
 
@@ -350,7 +347,7 @@ def _downtime_predicate(run: StoredRun, outages: Sequence[OutageEstimate]) -> st
     if len(outages) > 1:
         kind = f' for "{longest.f}"' if longest.f else ""
         return f"had {len(outages)} outages, the longest{kind} of {length}"
-    return f'could not serve "{longest.f}" for {length}' if longest.f else f"was down for {length}"
+    return f'served no "{longest.f}" request for {length}' if longest.f else f"was down for {length}"
 
 
 def _step_of_longest_outage(recording: Recording) -> str:

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from chaosctl.analysis.checks.evidence import count_text
+from chaosctl.analysis.facts.member_changes import committed_changes
 from chaosctl.analysis.facts.phases import ALL, BEFORE, Phases
 from chaosctl.analysis.metrics.demand import demand_of
 from chaosctl.analysis.metrics.outage_estimate import notable_outages
@@ -60,6 +61,7 @@ def notes_of(run: StoredRun) -> list[NoteLine]:
         *_notes_on_verdict(run, verdict),
         *_labelled("Trouble", troubles_of(run, verdict)),
         *_untested_notes(run, verdict),
+        *_labelled("Members", _member_changes(recording)),
         *_adapted_notes(recording),
         *_labelled("Why", _further_causes(run, verdict)),
         *_notes_on_availability(run),
@@ -89,6 +91,12 @@ def _notes_on_verdict(run: StoredRun, verdict: VerdictDocument) -> list[NoteLine
     return _labelled(DETAIL if is_settled else "Advice", [advice]) + _labelled("Trouble", further_reasons)
 
 
+def _member_changes(recording: Recording) -> list[str]:
+    """Return which changes of the members were committed. The strip shows only that an operator asked for them."""
+    changes = committed_changes(recording)
+    return [", ".join(f"{each.node} is {'added' if each.command == 'add' else 'removed'}" for each in changes)]
+
+
 def _adapted_notes(recording: Recording) -> list[NoteLine]:
     """Return one note with all that chaosctl has adapted. It has room for the reason only if there is one change."""
     clauses = list(_adaptations(recording))
@@ -111,7 +119,7 @@ def _adaptations(recording: Recording) -> Iterator[str]:
     outages = outages_of(recording)
     if held := notable_outages(parts_within(outages.of_system, outages.held_spans)):
         length = value_text(sum(outage.seconds for outage in held), "s")
-        yield f"downtime leaves out {length}, because chaosctl kept a majority down"
+        yield f"downtime leaves out {length}, because chaosctl kept the system down"
 
     yield from _late_faults(recording)
 
@@ -143,7 +151,7 @@ def _notes_on_availability(run: StoredRun) -> Iterator[NoteLine]:
     recording = run.recording
     waited = {sample.call.invoked.index for sample in demand_of(recording).samples if sample.has_waited}
     if waited:
-        text = f"{count_text(len(waited), 'request')} succeeded only after the fault had ended."
+        text = f'{count_text(len(waited), "request")} succeeded after the fault, so only in "whole run".'
         yield NoteLine(DETAIL if failed_checks(run) else "Waited", text)
     if (count := failures_at_startup(recording)) and not failures_without_fault(recording):  # Those are trouble.
         is_judged = any(each.metric == "availability" and each.phase in (ALL, BEFORE) for each in run.thresholds)

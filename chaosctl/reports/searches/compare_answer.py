@@ -74,7 +74,7 @@ def answer_of(document: CompareDocument, names: Sequence[str]) -> Conclusion:
     elif not ranked:
         return Conclusion("No difference stands out from the noise.")
     elif ranked[0].metric in INTERNAL_WORK:
-        loser, opening = None, "For clients, no difference holds in every seed."
+        loser, opening = None, "For clients, no variant was clearly better."
         told = seconds = ranked[:1]
     else:
         loser, opening = ranked[0].worse, _contrast_sentence(ranked[0], document, names)
@@ -170,7 +170,7 @@ def _contrast_sentence(
         worse=names[contrast.worse],
         better=names[contrast.better],
         bad=bad,
-        good=good,
+        good="none" if good == "0" else good,
         writes="write" if bad == "1" else "writes",
     )
 

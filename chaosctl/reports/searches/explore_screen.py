@@ -40,7 +40,7 @@ OWN_FAULTS = "the faults of your file as written"
 LONGER_MINUTES = 10
 
 
-NO_PROOF = "chaosctl chose their faults, and others may still find a bug."
+NO_PROOF = "chaosctl chose their faults, and a longer search may find a bug."
 
 
 def explore_screen(document: SweepDocument, folder: Path, *, show_all: bool = False) -> Screen:
@@ -102,7 +102,7 @@ def _coverage_lines(document: SweepDocument) -> list[GateLine]:
         OWN_FAULTS if document["skips_own_faults"] else "",
         listed([sweep_screen.threshold_line(document, each).name for each in thresholds]),
         counted(single_faults, "more single fault") if single_faults else "",
-        listed(document["untried"]),
+        listed([name for name in document["untried"] if name not in document["faults"]]),
     ]
     return [
         *labelled("tried", tried),
