@@ -105,7 +105,9 @@ def _adaptations(experiment: Experiment, timeouts: Timeouts) -> Iterator[_Adapta
 
     if experiment.is_rate_lowered:
         cause = slow_network
-        if timeouts.factor == 1:
+        if experiment.is_rate_capped:
+            cause = "the pattern's capacity"
+        elif timeouts.factor == 1:
             cause = "the regions"
         elif stated_factor:
             cause = f"network.timeout_factor = {stated_factor}"

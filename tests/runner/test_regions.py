@@ -5,7 +5,6 @@ In `REGIONS`, a message takes 1 ms within a region. The round trips are 80 ms (u
 """
 
 import json
-import re
 
 import pytest
 from typer.testing import CliRunner
@@ -232,13 +231,11 @@ def test_last_writer_wins_loses_concurrent_writes_between_regions_and_fails_for_
 
 
 @pytest.mark.conformance
-def test_two_phase_commit_holds_its_locks_too_long_for_the_default_rate_and_passes_with_the_advised_one(simulate):
-    pattern = 'system.pattern="two-phase-commit"'
-    run = simulate(FIVE_REGIONS, overrides=[pattern])
-    assert (run.verdict, "failed to acquire a lock" in run.why) == ("unknown", True), run.why
+def test_two_phase_commit_holds_its_locks_so_long_that_it_gets_a_lower_default_rate(simulate):
+    run = simulate(FIVE_REGIONS, overrides=['system.pattern="two-phase-commit"'])
 
-    advised = simulate(FIVE_REGIONS, overrides=[pattern, re.search(r"Set (workload.rate = \d+(\.\d+)?)", run.why)[1]])
-    assert advised.verdict == "pass", advised.why
+    assert run.verdict == "pass", run.why
+    assert run.finished.recording.info.load.default_rate < 20
 
 
 @pytest.mark.parametrize(("settings", "is_warned"), [("", False), ("election-timeout = 200", True)])

@@ -128,10 +128,11 @@ def _trusted_rate(recording: Recording, latency_s: float, sent_per_s: float) -> 
     """Return the highest rate to advise after a run that has sent this many requests.
 
     Any system can carry what it could serve one request at a time, as `overload.py` assumes. A pattern can also carry
-    its default rate, however slow its network is, unless its requests wait for each other.
+    the local default rate or its own `highest_rate`, however slow its network is, unless its requests wait for each
+    other.
     """
     capacity = LOAD_SHARE / latency_s
     if recording.info.subject_kind == "pattern" and not has_contention(recording):
-        capacity = max(capacity, LOCAL_RATE)
+        capacity = max(capacity, recording.info.load.highest_rate or LOCAL_RATE)
     # Without any latency, the capacity is boundless. But each request costs chaosctl time too.
     return min(capacity, max(LOCAL_RATE, EXTENSION_FACTOR * sent_per_s))

@@ -309,7 +309,7 @@ def _column_notes(column: ColumnSummary, document: CompareDocument) -> Iterator[
         yield NoteLine("Trouble", f"a busy machine disturbed {column['disturbed']} of {document['seeds']} runs.")
     if column["shared_timers"]:
         yield NoteLine(
-            "Adapted", f"the timers of the slowest variant, as with --set {' --set '.join(column['shared_timers'])}."
+            "Adapted", f"the defaults of the slowest variant, as with --set {' --set '.join(column['shared_timers'])}."
         )
     violated = {name for each in document["columns"] for name in each["violated"]}
     if unchecked := sorted(violated - {*column["checked"], *column["violated"]}):

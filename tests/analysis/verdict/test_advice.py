@@ -94,7 +94,7 @@ PROVOCATIONS = {
         "workload.rate=100",
         with_faults(CRASH | {"at": "3s"}),
     ),
-    "default rate too high": (WORKERS, "system.options.task_time=30ms", "workload={}"),
+    "default rate too high": (WORKERS, "disk.sync=9ms", "workload={}"),
     "slow processor": (STORE, "cpu.message=20ms", "duration=3s"),
     "target is down": (
         STORE,

@@ -11,11 +11,14 @@ from chaosctl.search.shrink.reduction import Reduction
 from chaosctl.search.swarm import offers_of
 
 PATTERN = 'system.pattern = "single"\n'
+BANK = 'system.pattern = "two-phase-commit"\n'
+WORKERS = 'system.pattern = "leader-workers"\n'
 NODE = 'duration = "1s"\nsystem.command = ["node"]\nworkload.kind = "echo"\n'
 SERVICE = 'system.service.kind = "etcd"\n'
 SCRIPT = 'workload.script=[{ at = "1s", node = "n1", f = "read", value = 1 }]'
 CRASH = 'faults=[{ kind = "crash", target = "n2", at = "1500ms", restart_after = "500ms" }]'
 SLOW_TASKS = "system.options.task_time=10ms"
+ONE_HOT_ITEM = ["workload.kind=order", "system.options={ items = 1, units = 1000, customers = 50 }"]
 THRESHOLD = 'expect.thresholds=[{ metric = "latency-p99", max = "30ms" }]'
 
 
@@ -30,6 +33,11 @@ THRESHOLD = 'expect.thresholds=[{ metric = "latency-p99", max = "30ms" }]'
         (PATTERN, ["workload.clients=4", "workload.rate=7"], 7),
         (PATTERN, ["workload.rate=0"], 0),
         (PATTERN, [SCRIPT], None),
+        (BANK, [], 100),
+        (BANK, ["network.latency=10ms"], 25),
+        (BANK, ["network.latency=10ms", "system.options.accounts=50"], 100),
+        (WORKERS, [SLOW_TASKS], 50),
+        (WORKERS, [SLOW_TASKS, "system.nodes=4"], 100),
         (NODE, [], 100),
         (SERVICE, [], 30),
         (SERVICE, ["workload.clients=4"], 30),
@@ -62,12 +70,24 @@ def test_every_pattern_serves_the_default_rate(simulate, pattern):
 @pytest.mark.rows(ci=1)
 @pytest.mark.thorough
 @pytest.mark.parametrize(
+    ("text", "limit"),
+    [(BANK, "network.latency=10ms"), (BANK, "network.latency=80ms"), (WORKERS, "system.options.task_time=20ms")],
+)
+def test_the_default_rate_stays_within_the_capacity_of_a_pattern_and_says_so(simulate, text, limit):
+    run = simulate(text, 1, [limit, CRASH])
+    assert run.verdict == "pass", run.why
+    assert any("capacity" in clause for clause in run.finished.recording.info.setup.adaptations)
+
+
+@pytest.mark.rows(ci=1)
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("pattern", "limit", "sign"),
     [
         ("single", ["cpu.message=8ms"], "was overloaded"),
-        ("leader-workers", [SLOW_TASKS, "disk.sync=3ms"], "grew steadily"),
-        ("leader-workers", [SLOW_TASKS, "disk.sync=9ms", CRASH], "already overdue"),
-        ("two-phase-commit", ["network.latency=10ms"], "failed to acquire a lock"),
+        ("leader-workers", ["system.options.task_time=5ms", "disk.sync=8ms"], "grew steadily"),
+        ("leader-workers", ["system.options.task_time=5ms", "disk.sync=14ms", CRASH], "already overdue"),
+        ("two-phase-commit", ["network.latency=10ms", *ONE_HOT_ITEM], "failed to acquire a lock"),
     ],
 )
 def test_overload_misses_a_threshold_only_at_a_rate_that_the_file_sets(simulate, pattern, limit, sign):

@@ -56,3 +56,12 @@ def test_files_share_their_defaults_but_keep_what_they_set(monkeypatch, other, s
     columns = json.loads(compare("other.toml", "--seeds", "1", "--json").stdout)["columns"]
     assert [column["set"] for column in columns] == [shared, []]
     assert [column["deadline"] for column in columns] == deadlines
+
+
+@pytest.mark.thorough
+def test_all_columns_get_the_default_rate_of_the_pattern_that_serves_least(monkeypatch):
+    run_jobs_with(monkeypatch, lambda job: ColumnResult(seed=job.seed, verdict="pass", as_expected=True, why=""))
+    for pattern in ("saga", "two-phase-commit"):
+        Path(f"{pattern}.toml").write_text(f'system.pattern = "{pattern}"\nnetwork.latency = "10ms"\n')
+    result = CliRunner().invoke(app, ["compare", "saga.toml", "two-phase-commit.toml", "--seeds", "1", "--json"])
+    assert [column["set"] for column in json.loads(result.stdout)["columns"]] == [["workload.rate=25"], []]
