@@ -130,6 +130,7 @@ SINGLE = Pattern(
     name="single",
     summary="One node without replication, as a baseline",
     roles=AlwaysResponding({"server": Server}),
+    needed_roles=("server",),
     workloads=("key-value",),
     checks=("linearizable",),
     tolerates=CRASH_RECOVERY,

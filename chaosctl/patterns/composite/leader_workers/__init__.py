@@ -88,6 +88,7 @@ LEADER_WORKERS = Pattern(
     failover_quorum=majority,
     quorum_role="arbiter",
     serving_role="arbiter",
+    needed_roles=("supervisor", "worker"),
     game=(
         "system.nodes=4",
         "system.options.standby=cold",
