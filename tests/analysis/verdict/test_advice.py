@@ -62,6 +62,7 @@ RAFT = experiment_with("raft")
 WORKERS = experiment_with("leader-workers")
 FIRST_DECISION = {"when": {"failpoint": "transaction-manager.decision:pre"}, "restart_after": "50ms"}
 CRASH = {"kind": "crash", "target": "n1"}
+PAUSE = {"kind": "pause", "target": "n1"}
 SHORT_ELECTION_TIMEOUTS = ("system.options.election_timeout_min=20ms", "system.options.election_timeout_max=25ms")
 ACCEPTS_CONFLICTS = 'expect.thresholds=["lost-writes <= 100"]'
 LOSSY = ("workload.rate=50", "network.loss=30%", 'network.latency={ distribution = "exponential", mean = "2ms" }')
@@ -95,6 +96,16 @@ PROVOCATIONS = {
         with_faults(CRASH | {"at": "3s"}),
     ),
     "default rate too high": (WORKERS, "disk.sync=9ms", "workload={}"),
+    "crash within a crash": (
+        STORE,
+        with_faults(
+            CRASH | {"at": "600ms", "restart_after": "300ms"}, CRASH | {"at": "700ms", "restart_after": "50ms"}
+        ),
+    ),
+    "pause within a pause": (
+        STORE,
+        with_faults(PAUSE | {"at": "700ms", "duration": "50ms"}, PAUSE | {"at": "600ms", "duration": "300ms"}),
+    ),
     "slow processor": (STORE, "cpu.message=20ms", "duration=3s"),
     "target is down": (
         STORE,
@@ -168,6 +179,15 @@ def test_a_fault_after_the_decision_has_an_effect_with_the_advised_start(simulat
 
     assert verdict("0s").why.endswith('set workload.options.start = "0.601s".')
     assert verdict("0.601s").verdict == "pass"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("times", "verdict"), [(["200ms", "800ms"], "pass"), (["800ms"], "unknown")])
+def test_a_partition_may_find_paxos_silent_only_if_an_earlier_fault_had_an_effect(simulate, times, verdict):
+    partition = {"kind": "partition", "shape": "isolate", "target": "n3", "duration": "200ms"}
+    overrides = ["workload.options.start=200ms", with_faults(*(partition | {"at": at} for at in times))]
+    run = simulate(experiment_with("paxos"), seed=1, overrides=overrides)
+    assert (run.verdict, run.finished.recording.faults[-1].touched) == (verdict, 0), run.why
 
 
 @pytest.mark.thorough
