@@ -44,6 +44,7 @@ from chaosctl.reports.timeline.facts import facts_about_faults, roles_at
 from chaosctl.reports.wording.fault_text import fault_clause
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.reports.wording.tense import in_present_tense
+from chaosctl.support.errors import BadInput
 from chaosctl.support.text import as_clause, printable, text_width
 from chaosctl.support.units import END_OF_TIME
 
@@ -106,7 +107,10 @@ def _when(run: StoredRun, time_ns: int) -> str:
     info = run.recording.info
     if not info.setup.is_counterexample:
         return AT_THE_END if time_ns == END_OF_TIME else time_text(time_ns)
-    inputs_ns = [each.time_ns for each in read_steps(run.folder, info.nodes)]
+    try:
+        inputs_ns = [each.time_ns for each in read_steps(run.folder, info.nodes)]
+    except BadInput:  # A damaged file must not hide the verdict, and `diagram_of` has noted it for the report.
+        return ""
     position = bisect_left(inputs_ns, time_ns)
     return f"step {position + 1}" if position < len(inputs_ns) else AT_THE_END
 
