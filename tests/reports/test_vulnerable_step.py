@@ -3,7 +3,6 @@
 A transaction that is caught waits until the fault ends, so the right answers follow from the length of the fault.
 """
 
-import re
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from typer.testing import CliRunner
 from chaosctl.analysis.metrics.vulnerable_step import CAUGHT_NONE, missed_step
 from chaosctl.cli.app import app
 from tests.patterns.runs import transfer, with_faults, with_script
+from tests.reports.printed import unwrapped
 
 METRICS = {
     "two-phase-commit": "in-doubt-time",
@@ -96,7 +96,7 @@ def test_a_partition_that_cannot_block_a_transaction_gets_no_advice(simulate):
 
 @pytest.mark.thorough
 @pytest.mark.processes
-def test_each_report_of_the_low_number_has_the_advice_in_one_line():
+def test_each_report_of_the_low_number_says_why_it_is_low():
     threshold = 'expect.thresholds = [{ metric = "in-doubt-time", max = "1s" }]'
     system = 'system = { pattern = "two-phase-commit", nodes = 4 }'
     lines = ['duration = "2s"', system, with_script(transfer(1)), with_faults(FAULTS["crash-n3"]), threshold]
@@ -109,8 +109,9 @@ def test_each_report_of_the_low_number_has_the_advice_in_one_line():
     ]
     for command in commands:
         output = CliRunner().invoke(app, command, env={"COLUMNS": "80"}).output
-        assert CAUGHT_NONE in re.sub(r"\s+", " ", output), output
-        assert 'when = { event = "prepared", node = "n3" }' in output, output
+        assert CAUGHT_NONE in unwrapped(output), output
+        if not command.startswith("run"):  # Its screen leaves the advice to the report.
+            assert 'when = { event = "prepared", node = "n3" } and at = "0s"' in unwrapped(output), output
 
     CliRunner().invoke(app, "report xa --html")
     assert any(CAUGHT_NONE in page.read_text() for page in Path("results/xa").rglob("*.html"))

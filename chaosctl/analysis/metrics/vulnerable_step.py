@@ -28,7 +28,7 @@ from chaosctl.recording.events import events_of, node_events
 from chaosctl.recording.recording import Recording
 from chaosctl.support.text import plural
 
-CAUGHT_NONE = "missed the step at which it would block a transaction"
+CAUGHT_NONE = "caught no transaction halfway"
 
 MUCH_LONGER = 2
 """One time is much longer than another if it is more than this many times as long."""
@@ -77,7 +77,7 @@ def describe_misses(by_seed: Sequence[MissedStep | None]) -> str:
     count = sum(missed.fault == first.fault for missed in misses)
     return (
         f"{first.fault} {CAUGHT_NONE} in {count} of {len(by_seed)} {plural(len(by_seed), 'seed')}, "
-        f"where {first.metric} understates its cost. To target that step, {first.advice}."
+        f"where {first.metric} understates its cost. To catch one, {first.advice}."
     )
 
 

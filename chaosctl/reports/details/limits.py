@@ -26,7 +26,7 @@ from chaosctl.analysis.facts.effects import final_reading
 from chaosctl.analysis.facts.leadership import successor_terms
 from chaosctl.analysis.facts.phases import FaultPeriod, Phases
 from chaosctl.analysis.facts.trials import has_ended_trial
-from chaosctl.analysis.metrics.vulnerable_step import missed_step
+from chaosctl.analysis.metrics.vulnerable_step import CAUGHT_NONE, missed_step
 from chaosctl.analysis.verdict.advice import error_text
 from chaosctl.analysis.verdict.checking import skipped_checks
 from chaosctl.experiment.fault_table import POWER_CUT
@@ -97,7 +97,7 @@ def untested(recording: Recording) -> Iterator[str]:
         yield f"{', '.join(sorted(operations))}: the program does not support that"
     yield from _untested_in_paxos(recording)
     if missed := missed_step(recording):
-        yield f"the worst moment: {missed.fault} caught no transaction halfway"
+        yield f"the worst moment: {missed.fault} {CAUGHT_NONE}"
     yield from _untested_draining(recording)
     yield from _untested_sync_errors(recording)
     if (used_up_ns := info.load.canaries_used_up_ns) is not None:
