@@ -9,16 +9,17 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.experiment.library import find_experiment
+from tests.reports.printed import suggested_commands
 
 
 def assert_suggestion_keeps_the_folder(command):
     """Run a command and then the `chaosctl run` that it suggests. The folder's name has a space, to test quoting."""
     output = CliRunner().invoke(app, [*command.split(), "--results", "my runs"]).output
-    assert "chaosctl run " in output, output
-    arguments = output.partition("chaosctl run ")[2].splitlines()[0]
+    runs = [each for each in suggested_commands(output) if each.startswith("run ")]
+    assert runs, output
     earlier_verdicts = set(Path().rglob("verdict.json"))
 
-    CliRunner().invoke(app, ["run", *shlex.split(arguments)])
+    CliRunner().invoke(app, shlex.split(runs[0]))
 
     new_verdicts = set(Path().rglob("verdict.json")) - earlier_verdicts
     assert {path.parts[0] for path in new_verdicts} == {"my runs"}

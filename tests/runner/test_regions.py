@@ -149,9 +149,11 @@ def test_thresholds_and_reports_have_values_by_region(tmp_path):
         return " ".join(CliRunner().invoke(app, list(arguments)).stdout.split())
 
     screen = output("run", "--simulate", "--set=system.pattern=single", str(file))
-    assert "latency-p50 (region asia) was 230 ms" in screen
-    assert " 100 % in us (p50 82 ms)" in screen
-    assert "latency-p50, region eu 2 ms" in output("report", "far")
+    assert "✓ latency-p50 <= 100ms in eu 2 ms" in screen
+    assert "✗ latency-p50 <= 100ms in asia 230 ms" in screen
+    report = output("report", "far")
+    assert "availability, region us 100 %" in report
+    assert "latency-p50, region us 82 ms" in report
     [metrics_file] = tmp_path.glob("results/far/2*/metrics.json")
     values = json.loads(metrics_file.read_text())["latency-p50"]["values"]
     assert {value.get("region") for value in values} == {None, *NAMES}

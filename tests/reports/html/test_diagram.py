@@ -2,7 +2,6 @@
 
 import re
 import shlex
-from functools import partialmethod
 
 import pytest
 from selenium import webdriver
@@ -14,7 +13,6 @@ from chaosctl.cli.app import app
 from chaosctl.node.event import LOG_ENTRY
 from chaosctl.reports.html import log
 from chaosctl.reports.screen.of_run import screen_of
-from chaosctl.reports.sequence.diagram import Diagram
 from tests.analysis.metrics.run_builder import RunBuilder
 from tests.waiting import wait_until
 
@@ -55,12 +53,12 @@ def draw(browser, selector):
     return texts(browser)
 
 
-def test_first_screen_has_the_metrics_and_steps_through_a_transaction(open_page, simulated):
+def test_first_screen_has_the_failed_check_and_steps_through_a_transaction(open_page, simulated):
     browser = open_page(simulated("two-phase-commit/log-after-send"))
-    metrics, diagram = (browser.find_element(By.CSS_SELECTOR, name) for name in ("#overview", ".sequence"))
-    assert "Availability" in metrics.text
-    assert "in-doubt-time" in metrics.text
-    assert metrics.rect["y"] < diagram.rect["y"] < 768
+    gate, diagram = (browser.find_element(By.CSS_SELECTOR, name) for name in (".gate", ".sequence"))
+    assert "atomic-commit" in gate.text
+    assert gate.rect["y"] < diagram.rect["y"] < 768
+    assert "in-doubt-time" in browser.find_element(By.TAG_NAME, "body").text
 
     tables = step_through(browser)
     marked = [changed for _, changed in tables]
@@ -100,7 +98,7 @@ def test_play_steps_through_every_row_until_it_is_paused(open_page, simulated):
 
 
 def test_folds_open_to_what_they_count_and_acceptors_show_their_ballots(open_page, simulated, monkeypatch):
-    monkeypatch.setattr(Diagram, "rows", partialmethod(Diagram.rows, limit=16))
+    monkeypatch.setattr("chaosctl.reports.sequence.diagram.ROWS", 8)
     browser = open_page(simulated("paxos/duel"))
     hidden = sum(int(re.search(r"\d+", text)[0]) for text in texts(browser, ".fold"))
     arrows = len(texts(browser, ".is-arrow"))

@@ -16,6 +16,7 @@ from chaosctl.support.errors import ExitCode
 from tests.cli.commands import stdout_of
 from tests.cli.json_schema import schema_errors
 from tests.conftest import HANG_TIMEOUT_S
+from tests.reports.printed import suggested_commands
 from tests.search.verify.conftest import result_of, work, write_toy
 
 IDS = """
@@ -248,11 +249,13 @@ def test_a_seed_finds_what_three_operations_cannot_and_its_commands_work():
     text = stdout_of(f"verify ids.toml --workers 2 --time {HANG_TIMEOUT_S}s --html", ExitCode.REGRESSED)
 
     assert not multiprocessing.active_children()
-    assert re.search(r"Seed \d+ of the swarm violates unique-ids", text)
-    assert "unique-ids" in stdout_of(re.search("repeat chaosctl (.*)", text)[1], ExitCode.REGRESSED)
-    assert "unique-ids" in stdout_of(re.search("next +chaosctl (.*)", text)[1])
+    assert "unique-ids" in text
+    repeat, report = suggested_commands(text)
+    assert "unique-ids" in stdout_of(repeat, ExitCode.REGRESSED)
+    assert "unique-ids" in stdout_of(report)
     document = json.loads(Path("results/ids/verify/verify.json").read_text())
     assert schema_errors("verify", document) == []
+    assert not document["counterexample"]
     run = Path(document["swarm"]["groups"][0]["run"])
     assert f"../{run.name}/report.html" in Path("results/ids/verify/verify.html").read_text()
 
