@@ -221,16 +221,13 @@ def _needs_disk_calls(recording: Recording, fault: Fault) -> bool:
 
 
 def _is_excused_from_effect(recording: Recording, history: _FaultHistory) -> bool:
-    """Return whether it is acceptable that a fault had no effect.
+    """Return whether it is acceptable that a fault had no effect on a user's system.
 
-    In a user's system, a crash may find its node still down from the previous one, so we excuse it if any node was
-    down. A partition may separate nodes that exchange no messages, as in a correct generator of unique IDs. So it does
-    in Paxos, once a value is chosen. No start lets the proposals meet both that partition and an earlier fault.
+    A crash may find its node still down from the previous one, so we excuse it if any node was down. A partition may
+    separate nodes that exchange no messages, as in a correct generator of unique IDs.
     """
     if recording.info.subject_kind == "pattern":
-        start = history.starts[0]
-        follows_effect = any(row.touched and row.time <= start.time for row in recording.faults)
-        return bool(start.cuts) and follows_effect and was_chosen_before(recording, start.time)
+        return False
     if history.fault.selected_port():  # The user expects traffic there, and may have named the wrong port.
         return False
     if recording.info.setup.waits_for_recovery and history.last_row.met_no_traffic:

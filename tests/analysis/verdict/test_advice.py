@@ -182,15 +182,6 @@ def test_a_fault_after_the_decision_has_an_effect_with_the_advised_start(simulat
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("times", "verdict"), [(["200ms", "800ms"], "pass"), (["800ms"], "unknown")])
-def test_a_partition_may_find_paxos_silent_only_if_an_earlier_fault_had_an_effect(simulate, times, verdict):
-    partition = {"kind": "partition", "shape": "isolate", "target": "n3", "duration": "200ms"}
-    overrides = ["workload.options.start=200ms", with_faults(*(partition | {"at": at} for at in times))]
-    run = simulate(experiment_with("paxos"), seed=1, overrides=overrides)
-    assert (run.verdict, run.finished.recording.faults[-1].touched) == (verdict, 0), run.why
-
-
-@pytest.mark.thorough
 def test_a_reason_says_only_what_was_seen_if_no_change_is_sure_to_help(simulate):
     run = simulate(STORE, seed=1, overrides=[with_faults(LOSS | {"duration": "1ns"})])
     assert run.finished.verdict.why.endswith("while clients sent 0 operations.")
