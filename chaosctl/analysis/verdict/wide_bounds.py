@@ -44,9 +44,9 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
     """Explain a threshold that lies between the bounds of its `measured` value."""
     low_s, high_s = measured.bounds
     at_least, at_most = bounds_in_hundredths(low_s, high_s)
-    lasted = f"it lasted between {at_least} and {at_most} s"
+    lasted = f"the {threshold.metric} was {at_least}–{at_most} s"
     if not measured.value and threshold.metric == "downtime":
-        lasted = f"no outage was seen, but one of up to {at_most} s could have gone unnoticed"
+        lasted = f"an outage of up to {at_most} s could have gone unnoticed"
 
     if threshold.max:
         too_wide = [each for each in _estimates_behind(threshold, measured, recording) if each.gap_s > threshold.max]
@@ -61,7 +61,7 @@ def explain_wide_bounds(threshold: Threshold, measured: MeasuredValue, recording
     elif rate := _deciding_rate(threshold, measured, recording):
         advice = Advice.to_set({"workload.rate": round_rate(rate)})
     requests = f'"{measured.bound_f}" requests' if measured.bound_f else "requests"
-    return WideBounds(f"Too few {requests} to tell: {lasted}.", advice)
+    return WideBounds(f"There were too few {requests} to judge the limit: {lasted}.", advice)
 
 
 def _estimates_behind(threshold: Threshold, measured: MeasuredValue, recording: Recording) -> list[OutageEstimate]:
@@ -89,7 +89,7 @@ def _what_no_rate_cures(
             _, proven_until_ns = estimate.at_least
             waited_s = (estimate.latest_end_ns - max(success.sent_ns, proven_until_ns)) / NS_PER_S
             if proven_s + waited_s > limit_s:
-                return WideBounds(f"Slow responses leave this undecided: {lasted}.")
+                return WideBounds(f"Slow responses leave the limit undecided: {lasted}.")
     return None
 
 

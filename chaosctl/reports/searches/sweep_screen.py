@@ -104,7 +104,7 @@ def _only_missed_threshold(document: SweepDocument) -> SweptThreshold | None:
 
 
 def _example(group: SeedGroup) -> str:
-    problem = first_clause(group["why"].partition("\n")[0])
+    problem = first_clause(group["why"].partition("\n")[0]).removeprefix(f"{group['cause']}: ")
     run = f'With "{group["fault"]}"' if group["fault"] else f"Seed {group['seeds'][0]}"
     return f"{run}: {problem}."
 
