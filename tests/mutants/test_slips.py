@@ -8,8 +8,8 @@ from chaosctl.experiment.toml.dump import dump
 from chaosctl.runner.catalogue import catalogue
 from chaosctl.search.seed_job import SeedJob, run_seed
 
-MISSED = ("accept-keeps-promise", "stale-ack")
-"""The swarm finds these never, or too seldom for a test. benchmarks/swarm.py searches for them too."""
+MISSED = ("stale-ack",)
+"""The swarm does not find these. benchmarks/swarm.py searches for them too."""
 
 MAX_SEEDS = 5000
 """Any change of the swarm draws other runs. So many seeds miss a slip that one in 300 finds once in 10**7 draws."""

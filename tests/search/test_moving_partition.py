@@ -73,6 +73,5 @@ def test_file_that_asks_for_canary_keys_keeps_them():
 
 @pytest.mark.conformance
 def test_writes_that_a_partition_brings_do_not_move_it_ever_faster():
-    text = 'system.pattern = "quorum-register"\nworkload.partition_writes = 6'
-    for run in moving_partitions(text, 20):
+    for run in moving_partitions('system.pattern = "quorum-register"', 20):
         assert sum(fault.kind == "partition" for fault in run.plan.experiment.faults) < 100
