@@ -3,21 +3,24 @@
 A candidate costs as much as it simulates. So the steps that make the run short come first, and those that remove single
 entries come last:
 
-1. *Pin* each fault to what it did (`single_faults.py`), and *cut* the run off where its evidence ends.
-2. *Restage* the last few faults at the start of a run, with several seeds. Most bugs need nothing before them.
-3. Replace the load with a script, remove faults and operations, and close the idle gaps between those that remain.
-4. Replace what chance does to messages with faults on single messages (`single_messages.py`).
+1. *Pin* each fault to what it did (`single_faults.py`), and *cut* the run off after its first violation.
+2. Send the last few operations at once, without any fault. A race needs no more.
+3. Remove halves of the faults, as delta debugging does, and cut the run again after each success.
+4. *Restage* the last few faults at the start of a run, with several seeds. Most bugs need nothing before them.
+5. Replace the load with a script, remove operations and faults, and close the idle gaps between those that remain.
+6. Replace what chance does to messages with faults on single messages (`single_messages.py`).
 
 The result is a local minimum: it needs each of its faults with its seed, but another seed may need fewer.
 """
 
-from collections import Counter
 from collections.abc import Iterator
 from itertools import islice, product
 from typing import NamedTuple
 
+from chaosctl.analysis.verdict.gravity import Gravity
 from chaosctl.experiment.model import DEFAULT_NODES, Experiment
 from chaosctl.faults.node_faults import Crash
+from chaosctl.runner.plan import make_plan
 from chaosctl.runner.subjects import subject_of
 from chaosctl.search.shrink import edits
 from chaosctl.search.shrink.reduction import SCRIPT_PATH, Reduction, with_value
@@ -26,6 +29,7 @@ from chaosctl.search.shrink.shrinker import Shrinker
 from chaosctl.search.shrink.single_faults import with_single_faults
 from chaosctl.search.shrink.single_messages import (
     has_random_messages,
+    script_of,
     scripted_proposals,
     with_constant_latency,
     with_single_messages,
@@ -39,6 +43,9 @@ FRACTIONS = (1 / 16, 1 / 8, 1 / 4, 1 / 2)
 
 WINDOWS = (1, 2, 3, 5, 8)
 """How many faults in a row are restaged as the whole incident."""
+
+OVERLAPS = (2, 4, 8, 16)
+"""How many operations are sent at once in place of the faults."""
 
 LEADS_S = (0.5, 1.0, 0.1)
 """How long a restaged run is healthy before its first fault."""
@@ -75,9 +82,10 @@ def minimize(shrinker: Shrinker, work: float) -> bool:
         storm = _storm_of(shrinker)
         _pin(shrinker)
         _calm(shrinker)
-        with shrinker.limited_to(RESTAGING_WORK):
-            _restage(shrinker, storm)
-        _remove_kinds(shrinker)
+        if not _overlap_operations(shrinker):
+            _remove_halves(shrinker)
+            with shrinker.limited_to(RESTAGING_WORK):
+                _restage(shrinker, storm)
         _remove_entries(shrinker)
         _replace_chance(shrinker)
         return True
@@ -118,10 +126,29 @@ def _shorter_runs(shrinker: Shrinker, experiment: Experiment) -> list[Experiment
 def _calm(shrinker: Shrinker) -> None:
     """Shorten the grace period, and make the latency constant, so that one change no longer moves all messages."""
     experiment = shrinker.experiment
-    if experiment.grace and experiment.grace > MIN_GRACE_S:
+    # Final reads that follow at once may set an exception off themselves, and no script repeats them exactly.
+    is_exception = shrinker.violation.gravity is Gravity.EXCEPTION
+    if experiment.grace and experiment.grace > MIN_GRACE_S and not is_exception:
         graces_s = (MIN_GRACE_S, round(experiment.grace / 4, 2))
         shrinker.adopt_first(with_value(experiment, ("grace",), grace_s) for grace_s in graces_s)
     shrinker.adopt(with_constant_latency(shrinker.experiment))
+
+
+def _overlap_operations(shrinker: Shrinker) -> bool:
+    """Try the last few operations before the violation all at once, without any fault. Return whether that fails.
+
+    Faults make operations slow, so a storm also finds races. It needs each of its faults only for their timing then.
+    """
+    experiment = shrinker.experiment
+    plan = make_plan(experiment, experiment.seed or 0)
+    steps = script_of(plan, shrinker.best.recording, shrinker.evidence_times_s()[0])
+    if not (steps and experiment.faults):
+        return False
+    start_s = LEADS_S[0]
+    healthy = edits.with_faults(without_load(with_constant_latency(experiment)), [])
+    healthy = with_value(healthy, ("duration",), 2 * start_s)
+    scripts = ([edits.starting_at(step, start_s) for step in steps[-size:]] for size in OVERLAPS)
+    return shrinker.adopt_first(edits.with_script(healthy, script) for script in scripts)
 
 
 class _Storm(NamedTuple):
@@ -171,12 +198,22 @@ def _restaged(storm: Experiment, first_evidence_s: float) -> Iterator[Experiment
 # Removing entries.
 
 
-def _remove_kinds(shrinker: Shrinker) -> None:
-    """Try to do without all faults of one kind, the most frequent first. A storm mixes kinds that no bug needs."""
-    for kind, count in Counter(fault.kind for fault in shrinker.experiment.faults).most_common():
-        if count > 1:
-            others = [fault for fault in shrinker.experiment.faults if fault.kind != kind]
-            shrinker.adopt(edits.with_faults(shrinker.experiment, others))
+def _remove_halves(shrinker: Shrinker) -> None:
+    """Remove all faults of one kind, or half of all faults, for as long as one of these large steps succeeds."""
+    while shrinker.adopt_first(_without_many_faults(shrinker.experiment)):
+        _cut(shrinker)
+
+
+def _without_many_faults(experiment: Experiment) -> Iterator[Experiment]:
+    """Yield the experiment without each large group of faults, the largest first."""
+    faults = experiment.faults
+    middle = len(faults) // 2
+    remainders = [[], faults[middle:], faults[:middle]]
+    for kind in dict.fromkeys(fault.kind for fault in faults):  # A storm mixes kinds that no bug needs.
+        remainders.append([fault for fault in faults if fault.kind != kind])
+    for remainder in sorted(remainders, key=len):
+        if len(remainder) < len(faults) - 1:
+            yield edits.with_faults(experiment, remainder)
 
 
 def _remove_entries(shrinker: Shrinker) -> None:
@@ -184,15 +221,16 @@ def _remove_entries(shrinker: Shrinker) -> None:
     before = None
     while shrinker.best is not before:
         before = shrinker.best
+        # A script comes first: a generated load changes with each fault that goes, and the failure goes with it.
+        if not shrinker.experiment.workload.script:
+            _write_script(shrinker)
+        Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(SCRIPT_PATH)
         Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(("faults",))
         _arm_sooner(shrinker)
         _cut(shrinker)
         _close_gaps(shrinker)
         _calm(shrinker)
         _remove_nodes(shrinker)
-        if not shrinker.experiment.workload.script:
-            _write_script(shrinker)
-        Reduction(shrinker.experiment, shrinker.adopt).remove_chunks(SCRIPT_PATH)
         _remove_luck(shrinker)
         Reduction(shrinker.experiment, shrinker.adopt).remove_parts()
 

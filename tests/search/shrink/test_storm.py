@@ -1,5 +1,6 @@
 """A failure among many faults shrinks to those that it needs, and the reports show each of them with the proof."""
 
+import json
 import re
 from pathlib import Path
 
@@ -91,3 +92,56 @@ def test_each_fault_that_is_left_is_shown():
 
 def test_the_diagram_has_the_read_that_saw_an_unfinished_write():
     assert re.findall(r"ok: value (\d)", diagram_of("storm.toml")) == ["2", "1"]
+
+
+RACE = """
+from chaosctl import Message, Pattern, Role
+
+class Read(Message):
+    key: int
+
+class ReadOk(Message):
+    value: int | None
+
+class Write(Message):
+    key: int
+    value: int
+
+class WriteOk(Message):
+    pass
+
+class Register(Role):
+    async def on_write(self, write: Write):
+        self.value = write.value
+        await self.sleep(0.001)
+        self.store.put(str(write.key), self.value)
+        await self.store.sync()
+        await self.reply(write, WriteOk())
+
+    async def on_read(self, read: Read):
+        await self.reply(read, ReadOk(value=self.store.get(str(read.key), int)))
+
+RACE = Pattern("race", "", {"register": Register}, ("key-value",), ("linearizable",), grace=0.2, settle=0)
+"""
+"""Of two concurrent writes, both store the value of the second."""
+
+PAUSED = """
+name = "paused"
+duration = "1s"
+system = { pattern = "race.py", nodes = 1 }
+faults = [{ kind = "pause", target = "n1", at = "100ms", duration = "200ms" }]
+workload.options.keys = 2
+workload.script = [
+    { at = "150ms", node = "n1", f = "write", value = [0, 1] },
+    { at = "200ms", node = "n1", f = "write", value = [1, 2] },
+    { at = "500ms", node = "n1", f = "read", value = 0 },
+]
+"""
+
+
+@pytest.mark.thorough
+def test_a_fault_that_only_makes_operations_overlap_is_removed():
+    Path("race.py").write_text(RACE)
+    Path("paused.toml").write_text(PAUSED)
+    document = json.loads(output_of("shrink paused.toml --seed 1 --json"))
+    assert (document["before"]["faults"], document["after"]["faults"]) == (1, 0)
