@@ -32,6 +32,8 @@ class SeedGroup(TypedDict):
 
     count: int
     why: str
+    cause: str
+    """What `why` is about, such as the name of a check."""
     seeds: list[int]
     fault: str
     """The single fault of the first one, or empty if its faults follow from its seed."""

@@ -170,7 +170,14 @@ def _seed_group(group: list[SeedResult]) -> SeedGroup:
     first = group[0]
     seeds = [result.seed for result in group]
     fault = "" if first.schedule is None else describe_schedule(first.schedule)
-    return {"count": len(group), "why": first.why, "seeds": seeds, "fault": fault, "run": first.folder}
+    return {
+        "count": len(group),
+        "why": first.why,
+        "cause": first.cause,
+        "seeds": seeds,
+        "fault": fault,
+        "run": first.folder,
+    }
 
 
 def _groups_by_cause(results: list[SeedResult]) -> list[SeedGroup]:
