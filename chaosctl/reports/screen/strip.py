@@ -78,14 +78,14 @@ def has_many_faults(recording: Recording) -> bool:
 
 def _kind_and_target(fault: FaultPeriod) -> str:
     row = fault.row
-    if row.groups or not 0 < len(row.targets) < MAX_NODES_IN_LABEL:
+    if row.groups or row.fault.selected_port() or not 0 < len(row.targets) < MAX_NODES_IN_LABEL:
         return _kind(fault)
     return " ".join([_kind(fault), *row.targets])
 
 
 def _kind(fault: FaultPeriod) -> str:
     if not isinstance(fault.row.fault, Crash):
-        return fault.row.kind
+        return fault.row.kind + fault.row.fault.port_phrase()
     return "SIGTERM" if fault.row.fault.is_graceful_shutdown() else fault.row.fault.stop_kind
 
 
