@@ -18,6 +18,7 @@ from chaosctl.reports.wording.threshold_text import threshold_text
 from chaosctl.support.text import printable
 
 MAX_RULED_OUT = 2
+MAX_DAMAGE_LINES = 2
 
 NO_THRESHOLDS = GateLine(None, "no thresholds", "so downtime and latency have no limit")
 
@@ -45,19 +46,19 @@ def _missing_failures(run: StoredRun, verdict: VerdictDocument) -> Iterator[Gate
 
 
 def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
-    """Yield a line for each check that has found damage of its own, and one that names the others."""
+    """Yield a line for each of the gravest checks that found damage of its own, and one that names the others."""
     damage_by_check: dict[str, str] = {}
     for anomaly in found_anomalies(run):
         if anomaly.damage:
             damage_by_check.setdefault(anomaly.check, anomaly.text)
-    others = []
+    lines, others = [], []
     for name, check in failed_checks(run).items():
-        if check.has_exception:
-            yield GateLine(Verdict.FAIL, name, "unhandled exception")
-        elif name in damage_by_check:
-            yield GateLine(Verdict.FAIL, name, damage_by_check[name])
+        damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
+        if damage and len(lines) < MAX_DAMAGE_LINES:
+            lines.append(GateLine(Verdict.FAIL, name, damage))
         else:
             others.append(name)
+    yield from lines
     yield from _line_of_checks(Verdict.FAIL, others, "failed")
 
 
