@@ -245,7 +245,8 @@ def _first_decisions(observed: Observed) -> list[_Decision]:
     """
     decisions: dict[str, _Decision] = {}
     recording = observed.recording
-    by_precedence = (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed))
+    by_precedence: list[Decided | HeuristicDecision | Presumed] = [*events_of(recording, Decided)]
+    by_precedence += events_of(recording, HeuristicDecision, Presumed)
     for event in by_precedence:
         if event.gid in decisions:
             continue

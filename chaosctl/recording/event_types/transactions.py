@@ -47,8 +47,10 @@ class Decided(Decision):
     participants: tuple[str, ...] = ()
 
 
-class Presumed(Decision):
+class Presumed(TransactionEvent):
     """The coordinator had no record of the transaction, and answered with the default outcome."""
+
+    decision: Literal["commit", "abort"]
 
 
 class Ended(TransactionEvent):
