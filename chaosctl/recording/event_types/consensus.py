@@ -300,7 +300,7 @@ class Serving(EpochEvent):
     """How many completed tasks it knows."""
 
 
-class Obeyed(EpochEvent):
+class EpochAccepted(EpochEvent):
     """A worker began to follow the leader of this epoch."""
 
 

@@ -51,7 +51,8 @@ def _failed_checks(run: StoredRun) -> Iterator[GateLine]:
     for anomaly in found_anomalies(run):
         if anomaly.damage:
             damage_by_check.setdefault(anomaly.check, anomaly.text)
-    lines, others = [], []
+    lines: list[GateLine] = []
+    others = []
     for name, check in failed_checks(run).items():
         damage = "unhandled exception" if check.has_exception else damage_by_check.get(name)
         if damage and len(lines) < MAX_DAMAGE_LINES:

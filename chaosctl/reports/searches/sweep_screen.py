@@ -274,7 +274,8 @@ def worst_command(document: SweepDocument) -> Iterator[NextCommand]:
 
 def _errors(document: SweepDocument) -> list[SeedGroup]:
     died = document["died"].items()
-    return document["errors"] + [SeedGroup(count=1, why=why, seeds=[int(n)], fault="", run="") for n, why in died]
+    deaths = [SeedGroup(count=1, why=why, cause="", seeds=[int(seed)], fault="", run="") for seed, why in died]
+    return document["errors"] + deaths
 
 
 def _count(groups: list[SeedGroup]) -> int:

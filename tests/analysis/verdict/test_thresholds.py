@@ -95,7 +95,7 @@ def test_a_part_never_stands_for_the_whole_nor_the_whole_for_a_part(selection):
 def test_a_rate_is_advised_only_if_the_system_can_carry_one_that_decides(keys, is_closed_loop, settings):
     one_per_second = RecordingBuilder(is_closed_loop=is_closed_loop).calls(10)
     result = judged(between(1, 3), run=one_per_second, **keys)
-    assert "between 1.00 and 3.00 s" in result.why
+    assert "1.00–3.00 s" in result.why
     assert result.settings == settings
     assert bool(result.why_without_advice) == bool(settings)
 
