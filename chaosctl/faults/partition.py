@@ -200,35 +200,31 @@ class Partition(Fault):
         return super().fixed_to(hit, length, regions).model_copy(update=keys)
 
     def clause(self, hit: Hit, names: Names) -> str:
-        return "a " + self.clause_about("partition", hit, names)
+        return "a " + self._links_clause(hit, names) + self.port_phrase()
 
-    def clause_about(self, subject: str, hit: Hit, names: Names) -> str:
-        """Return a clause such as "partition isolates n2". `subject` is what it calls the partition."""
-        return self._links_clause(subject, hit, names) + self.port_phrase()
-
-    def _links_clause(self, subject: str, hit: Hit, names: Names) -> str:
-        """Return the clause without its port.
+    def _links_clause(self, hit: Hit, names: Names) -> str:
+        """Return a clause such as "partition isolates n2", without an article or a port.
 
         We describe the first of these that the partition has: a named shape, groups of nodes, or blocked links. If the
         links are exactly those between two groups, we describe those groups.
         """
         if self.shape in PHRASE_BY_SHAPE:
-            return f"{subject} {PHRASE_BY_SHAPE[self.shape].format(name_nodes(hit.targets[:1]))}"
+            return f"partition {PHRASE_BY_SHAPE[self.shape].format(name_nodes(hit.targets[:1]))}"
         if self.shape == "link":
             left, right = names.of(hit.sources), names.of(hit.dests)
             links = f"link between {left} and {right}" if len(hit.targets) == 2 else f"links of {left} with {right}"
-            return f"{subject} blocks the {links}"
+            return f"partition blocks the {links}"
         if hit.regions:
             members = f": {names.of(hit.targets)}" if hit.targets else ""
-            return f"{subject} isolates the {plural(len(hit.regions), 'region')} {name_nodes(hit.regions)}{members}"
+            return f"partition isolates the {plural(len(hit.regions), 'region')} {name_nodes(hit.regions)}{members}"
 
         groups = hit.groups or sides_of({(source, dest) for source, dest in hit.partitioned_links}, names.all_nodes)
         if hit.groups or len(groups) == 2:
-            return f"{subject} {_split_phrase(groups, names)}"
+            return f"partition {_split_phrase(groups, names)}"
         if self.shape == "one-way" and hit.partitioned_links:
-            return f"one-way {subject} blocks all messages{_direction_phrase(hit.partitioned_links, names)}"
+            return f"one-way partition blocks all messages{_direction_phrase(hit.partitioned_links, names)}"
         undirected_links = {frozenset(link) for link in hit.partitioned_links}
-        return f"{subject} blocks {len(undirected_links)} links"
+        return f"partition blocks {len(undirected_links)} links"
 
     def remark(self, hit: Hit, label: str) -> str:
         return "blocked"

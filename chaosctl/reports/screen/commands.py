@@ -4,7 +4,7 @@ from chaosctl.analysis.verdict.busy_machine import slowdown_advised
 from chaosctl.recording.files.folder import EXPERIMENT_FILE
 from chaosctl.recording.files.stored_run import StoredRun
 from chaosctl.recording.files.verdict_document import Verdict
-from chaosctl.reports.details.blame import Acquittal, blame_of
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.blocks import NextCommand
 from chaosctl.reports.wording.commands import (
     decide_command,
@@ -42,4 +42,4 @@ def _has_unknown_cause(run: StoredRun) -> bool:
     if not (setup.is_simulated and reproduce_command(run)) or setup.is_counterexample:
         return False
     blame = blame_of(run)
-    return bool(blame.earlier) and not blame.causes and blame.acquittal is not Acquittal.ALL
+    return bool(blame.earlier) and not blame.causes and not blame.needs_no_fault

@@ -33,7 +33,7 @@ from chaosctl.recording.files.stored_run import StoredRun, read_steps
 from chaosctl.recording.files.verdict_document import CheckResult, Evidence
 from chaosctl.recording.recording import Recording
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import Acquittal, blame_of
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.blocks import StepLine
 from chaosctl.reports.sequence.diagram import Diagram
 from chaosctl.reports.sequence.excerpt.scope import scope_of_failure
@@ -184,7 +184,7 @@ def _continuing(sentence: str) -> str:
 def _faults_that_matter(run: StoredRun) -> list[FaultPeriod]:
     """Return first the faults that stop a node, and last the commands. Within each kind, the latest comes first."""
     blame = blame_of(run)
-    if blame.acquittal is Acquittal.ALL:
+    if blame.needs_no_fault:
         return []
 
     def priority(fault: FaultPeriod) -> tuple[bool, bool, int]:

@@ -2,7 +2,6 @@
 
     describe_fault          n2 crashes
     describe_with_times     A partition isolates n1 from 4.000 s to 6.000 s
-    list_active_faults      partition "split" isolates n1 from 4.000 s to 6.000 s
 
 Each kind of fault words its own `clause`. This module adds what all share, such as the times of a `FaultPeriod`.
 """
@@ -11,15 +10,11 @@ import re
 from collections.abc import Sequence
 
 from chaosctl.analysis.facts.phases import FaultPeriod
-from chaosctl.faults.node_faults import Crash
-from chaosctl.faults.partition import Partition
 from chaosctl.faults.row import FaultRow
 from chaosctl.faults.wording import NO_ROLES, Names, Roles, name_nodes
 from chaosctl.recording.event_types.runner import FileDamaged
 from chaosctl.reports.wording.formatting import time_text
 from chaosctl.support.text import plural, printable
-
-MAX_LISTED_FAULTS = 3
 
 PAST_TENSE = {
     "is": "was",
@@ -52,7 +47,7 @@ def describe_fault(row: FaultRow, all_nodes: Sequence[str]) -> str:
 
 def describe_with_times(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -> str:
     """Describe a fault as `describe_fault` does, and add when it was active."""
-    return describe_fault(fault.row, all_nodes) + time_phrase(fault, run_end_ns)
+    return describe_fault(fault.row, all_nodes) + _time_phrase(fault, run_end_ns)
 
 
 def describe_ineffective(row: FaultRow, all_nodes: Sequence[str]) -> str:
@@ -73,13 +68,6 @@ def describe_damage(event: FileDamaged) -> str:
     return printable(f"{event.node}'s file {event.file} {what}")
 
 
-def list_active_faults(active: Sequence[FaultPeriod], all_nodes: Sequence[str], run_end_ns: int) -> str:
-    """Return the name, nodes and times of the last few of these faults, on one line."""
-    if not active:
-        return "none active"
-    return "; ".join(_list_entry(fault, all_nodes, run_end_ns) for fault in active[-MAX_LISTED_FAULTS:])
-
-
 def name_and_kind(row: FaultRow) -> str:
     """Return "split (partition)", or only the name if that contains the kind."""
     return row.name if row.kind in row.name else f"{row.name} ({row.kind})"
@@ -97,23 +85,7 @@ def fault_clause(row: FaultRow, all_nodes: Sequence[str], roles: Roles) -> str:
     return printable(clause or f'the fault "{row.name or row.kind}" is active')
 
 
-def _list_entry(fault: FaultPeriod, all_nodes: Sequence[str], run_end_ns: int) -> str:
-    """Describe a fault, beginning with its kind and its name in the experiment file."""
-    row = fault.row
-    if isinstance(row.fault, Crash):
-        by_whom = " by chaosctl" if fault.is_cut_short else ""
-        restarted = f", restarted{by_whom} at {time_text(fault.end_ns)}" if fault.end_ns < run_end_ns else ""
-        return f"crash of {name_nodes(row.targets)} at {time_text(fault.start_ns)}{restarted}"
-
-    label = row.kind if row.name in ("", row.kind) else row.kind + printable(f' "{row.name}"')
-    if isinstance(row.fault, Partition):
-        clause = printable(row.fault.clause_about(label, row, Names(all_nodes)))
-    else:
-        clause = f"{label}: {fault_clause(row, all_nodes, roles=NO_ROLES)}"
-    return clause + time_phrase(fault, run_end_ns)
-
-
-def time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
+def _time_phrase(fault: FaultPeriod, run_end_ns: int) -> str:
     """Return " at 1.000 s" or " from 1.000 s to 2.000 s"."""
     if fault.row.fault.message_limit():
         return ""  # The fault was active while it waited for its messages. That does not say when it hit them.

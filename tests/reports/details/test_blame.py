@@ -12,7 +12,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment.values import toml_text
 from chaosctl.recording.files.stored_run import read_run
 from chaosctl.reports.details.anomalies import failed_checks
-from chaosctl.reports.details.blame import Acquittal, blame_of
+from chaosctl.reports.details.blame import blame_of
 from chaosctl.reports.screen.of_run import screen_of
 from chaosctl.support.errors import BadInput, ExitCode
 from tests.conftest import EXPERIMENTS, first_of_each_pattern, text_of
@@ -54,15 +54,15 @@ def test_a_harmless_fault_is_the_cause_only_if_the_run_really_needs_it(proven, s
 @pytest.mark.thorough
 def test_only_the_needed_fault_is_followed_by_so(proven):
     run = proven("outbox/not-idempotent", with_faults(HARMLESS, *faults_of("outbox/not-idempotent")))
-    causes, earlier, acquittal = blame_of(run)
-    assert (names(causes), names(earlier), acquittal) == (["crash"], ["harmless"], Acquittal.EACH)
+    causes, earlier, needs_no_fault = blame_of(run)
+    assert (names(causes), names(earlier), needs_no_fault) == (["crash"], ["harmless"], False)
     assert claims_a_cause(run)
     assert "n3" not in screen_of(run).answer
 
 
 def test_a_failure_that_needs_no_fault_blames_none(proven):
     run = proven("paxos/own-value", with_faults(HARMLESS))
-    assert blame_of(run).acquittal is Acquittal.ALL
+    assert blame_of(run).needs_no_fault
     assert not claims_a_cause(run)
     assert not offers_to_shrink(run)
 
